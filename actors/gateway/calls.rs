@@ -185,7 +185,7 @@ impl Client {
     /// Waits until this node has applied all that the cluster has committed.
     pub(super) async fn catch_up(&self) -> Result<(), Failure> {
         // Boxed, so that the futures of requests that never catch up stay small.
-        Box::pin(self.confirm(ReadOp::catch_up())).await.map(drop)
+        Box::pin(self.send(|batch, reply| batch.catch_up(reply))).await.result.map(drop)
     }
 
     async fn confirm(&self, op: ReadOp) -> OpResult {

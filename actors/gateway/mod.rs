@@ -20,10 +20,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use actix::{Addr, AsyncContext, Context};
 use actix_ws::{AggregatedMessageStream, Session};
-use quorate_core::gateway::{ReadRoute, Way};
+use quorate_core::gateway::{ReadRoute, Submission, Way};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success};
-use quorate_state::kv::{ReadOp, StateMachine};
+use quorate_state::kv::StateMachine;
 use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
@@ -281,11 +281,10 @@ impl Gateway {
 
     async fn revision_by(&self, route: ReadRoute) -> Result<u64, Failure> {
         let (reply, outcome) = Reply::once();
-        let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
-        self.own
-            .dispatch
-            .do_send(Dispatch { requests: Vec::new(), questions: vec![(route, question)] });
-        outcome.await.result?.place().map(|(revision, _)| revision).ok_or_else(unexpected)
+        let questions = vec![(route, Question::Applied { asked: None, reply })];
+        self.own.dispatch.do_send(Dispatch(Submission { questions, ..Submission::default() }));
+        outcome.await.result?;
+        Ok(self.applied_revision())
     }
 }
 

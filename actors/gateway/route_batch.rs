@@ -1,8 +1,8 @@
 //! Admits a client's requests, sorts them by route, and sends each actor one message.
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::gateway::{ReadRoute, WriteRoute};
-use quorate_core::replica::Operation;
+use quorate_core::gateway::{ReadRoute, Submission, WriteRoute};
+use quorate_core::replica::{Operation, Proposal};
 use quorate_core::wire::forward::Request;
 use quorate_core::write_order::WritePosition;
 use quorate_protocol::types::{Moment, SessionId};
@@ -10,7 +10,7 @@ use quorate_protocol::wire::client::{Admin, Failure, LeaseOp, Op};
 use quorate_state::kv::copy::{Stage, takes_no_writes};
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
-use super::client::{Client, WriteId};
+use super::client::{Bound, Client, WriteId};
 use crate::gateway::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{self, Dispatch, HelloReply, PassOn, Question, Submit};
@@ -19,7 +19,7 @@ use crate::monitoring::client_stats::Activity;
 use crate::runtime::supervisor;
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
-/// if it is refused. Nothing happens before [`Batch::send`].
+/// if it is refused. Only an operator's command may start before [`Batch::send`].
 pub(crate) struct Batch<'a> {
     client: &'a Client,
     /// When the first request was handled.
@@ -28,8 +28,9 @@ pub(crate) struct Batch<'a> {
     encoded: BytesMut,
     /// For each command: its reply handle, its place in the order of writes, and its end offset.
     commands: Vec<(Reply, Option<WritePosition>, usize)>,
-    /// The other requests for the leader, which take the same route as the commands.
-    requests: Vec<(Request, Reply)>,
+    renewals: Vec<(u64, Question)>,
+    /// What goes through the tunnel after the commands.
+    relayed: Vec<(Request, Reply)>,
     calls: Vec<(Call, Reply)>,
     questions: Vec<(ReadRoute, Question)>,
     /// Whether a request has been chosen to be timed.
@@ -45,7 +46,8 @@ impl<'a> Batch<'a> {
             at: None,
             encoded: BytesMut::new(),
             commands: Vec::new(),
-            requests: Vec::new(),
+            renewals: Vec::new(),
+            relayed: Vec::new(),
             calls: Vec::new(),
             questions: Vec::new(),
             has_timed: false,
@@ -151,7 +153,13 @@ impl<'a> Batch<'a> {
         if route == ReadRoute::Elsewhere {
             return reply.fail(self.client.gateway.node_status.not_leader());
         }
-        self.questions.push((route, Question::Read { op, asked: None, reply }));
+        self.questions.push((route, Question::Read { op, reply }));
+    }
+
+    /// Asks for an answer once this node has applied all that the cluster has committed.
+    pub(super) fn catch_up(&mut self, reply: Reply) {
+        let route = self.client.way().catch_up_route();
+        self.questions.push((route, Question::Applied { asked: None, reply }));
     }
 
     /// Adds the renewal of a lease. The checks of [`Client::renewal_check`] must be complete.
@@ -171,9 +179,11 @@ impl<'a> Batch<'a> {
             return reply.fail(takes_no_writes());
         }
         match self.client.way().write_route() {
-            WriteRoute::Direct | WriteRoute::Tunnel => {
-                self.requests.push((Request::Renew(lease), reply));
+            WriteRoute::Direct => {
+                let reply = reply.through(&self.client.gateway.own.thread);
+                self.renewals.push(Question::renewal(lease, reply));
             }
+            WriteRoute::Tunnel => self.relayed.push((Request::Renew(lease), reply)),
             WriteRoute::Forwarder => self.calls.push((Call::Renew { lease }, reply)),
         }
     }
@@ -182,7 +192,7 @@ impl<'a> Batch<'a> {
     pub(super) fn admin(&mut self, admin: Admin, reply: Reply) {
         let Some(reply) = self.admit_admin(&admin, "", reply) else { return };
         match self.client.way().admin_route(&admin) {
-            WriteRoute::Direct => self.requests.push((Request::Admin(admin), reply)),
+            WriteRoute::Direct => self.operate(admin.into(), reply),
             WriteRoute::Tunnel | WriteRoute::Forwarder => {
                 self.calls.push((Call::Admin(admin), reply));
             }
@@ -192,7 +202,10 @@ impl<'a> Batch<'a> {
     /// Starts a forced command at once, on this node: a forwarded one has no place for the flag.
     pub(super) fn force(&self, admin: Admin, reply: Reply) {
         let Some(reply) = self.admit_admin(&admin, " --force", reply) else { return };
-        let what = Operation::from(admin).forced();
+        self.operate(Operation::from(admin).forced(), reply);
+    }
+
+    fn operate(&self, what: Operation, reply: Reply) {
         self.client.gateway.local.raft.do_send(messages::Command { what, reply });
     }
 
@@ -213,7 +226,7 @@ impl<'a> Batch<'a> {
     pub(crate) fn status(&mut self, reply: Reply) {
         self.client.count(|| Activity::named("status"));
         match self.client.tunnel() {
-            Some(_) => self.requests.push((Request::Status, reply)),
+            Some(_) => self.relayed.push((Request::Status, reply)),
             None => self.questions.push((ReadRoute::Here, Question::Status { reply })),
         }
     }
@@ -230,23 +243,32 @@ impl<'a> Batch<'a> {
 
     /// Sends the requests to the actors.
     pub(crate) fn send(self) {
-        let gateway = &self.client.gateway;
-        let bound = self.client.tunnel();
-        let connection = bound.map_or(0, |bound| bound.connection);
-        let requests = ordered(connection, &self.encoded, self.commands).chain(self.requests);
-        let mut requests: Vec<_> = requests.collect();
-        if let Some(bound) = bound.filter(|_| !requests.is_empty()) {
-            let counted = requests.drain(..).map(|(request, reply)| {
+        let Self { client, encoded, commands, renewals, relayed, calls, questions, .. } = self;
+        let gateway = &client.gateway;
+        let commands = proposals(&encoded, commands);
+        let mut proposals = Vec::new();
+        if let Some(Bound { connection, tunnel }) = client.tunnel() {
+            let ordered = commands.map(|Proposal { command, reply, place }| {
+                (Request::Ordered { connection, place, command }, reply)
+            });
+            let counted = ordered.chain(relayed).map(|(request, reply)| {
                 let share = gateway.tunnel_load.add(request.command_bytes());
                 (request, reply, share)
             });
-            gateway.tunnel.do_send(PassOn { tunnel: bound.tunnel, requests: counted.collect() });
+            let requests: Vec<_> = counted.collect();
+            if !requests.is_empty() {
+                gateway.tunnel.do_send(PassOn { tunnel, requests });
+            }
+        } else {
+            let thread = &gateway.own.thread;
+            proposals =
+                commands.map(|it| Proposal { reply: it.reply.through(thread), ..it }).collect();
         }
-        if !self.calls.is_empty() {
-            gateway.own.forward.do_send(Submit(self.calls));
+        if !calls.is_empty() {
+            gateway.own.forward.do_send(Submit(calls));
         }
-        if !requests.is_empty() || !self.questions.is_empty() {
-            gateway.own.dispatch.do_send(Dispatch { requests, questions: self.questions });
+        if !proposals.is_empty() || !renewals.is_empty() || !questions.is_empty() {
+            gateway.own.dispatch.do_send(Dispatch(Submission { proposals, renewals, questions }));
         }
     }
 }
@@ -268,16 +290,15 @@ fn audited_action(client: &Client, op: &WriteOp) -> Option<AuditedAction> {
 
 /// Copies the commands into one allocation of the exact size. The log keeps and frees them together,
 /// and a small command must not pin a larger buffer.
-fn ordered(
-    connection: u64,
+fn proposals(
     encoded: &[u8],
     commands: Vec<(Reply, Option<WritePosition>, usize)>,
-) -> impl Iterator<Item = (Request, Reply)> {
+) -> impl Iterator<Item = Proposal<Reply>> {
     let all = Bytes::copy_from_slice(encoded);
     let mut start = 0;
     commands.into_iter().map(move |(reply, place, end)| {
         let command = all.slice(std::mem::replace(&mut start, end)..end);
-        (Request::Ordered { connection, place, command }, reply)
+        Proposal { command, reply, place }
     })
 }
 
@@ -288,10 +309,7 @@ mod tests {
     #[test]
     fn commands_of_a_batch_share_one_allocation_and_are_themselves() {
         let ends = [2, 3, 6].map(|end| (Reply::nobody(), None, end));
-        let commands = ordered(1, b"aabccc", ends.into()).map(|(request, _)| match request {
-            Request::Ordered { command, .. } => command,
-            other => panic!("{other:?}"),
-        });
+        let commands = proposals(b"aabccc", ends.into()).map(|it| it.command);
         let commands: Vec<Bytes> = commands.collect();
         assert_eq!(commands, ["aa", "b", "ccc"]);
         assert!(commands.is_sorted_by(|a, b| a.as_ptr_range().end == b.as_ptr()));

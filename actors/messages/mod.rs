@@ -6,6 +6,7 @@
 //! | `Dispatch` | gateway → dispatch |
 //! | [`Propose`], [`Read`], [`Renew`] | dispatch, forward → raft |
 //! | `Deliver` | raft, state machine → dispatch |
+//! | `Confirmed` | raft, state machine, forward → dispatch |
 //! | [`Submit`] | gateway, dispatch → forward |
 //! | [`Returned`] | connection to the leader → forward, tunnel |
 //! | [`Bind`], [`Unbind`] | client session → tunnel |
@@ -23,7 +24,7 @@
 //! | [`Recall`], [`LookUp`] | raft → state machine |
 //! | [`RecallMissed`] | forward, tunnel → state machine |
 //! | [`Applied`], [`ProposeAgain`], [`LookedUp`] | state machine → raft |
-//! | [`Answered`] | raft, state machine → dispatch, forward; dispatch → client session |
+//! | [`Answered`] | raft, state machine → forward; dispatch → client session |
 //! | [`HelloAnswered`] | tunnel, dispatch, state machine → client session |
 //! | [`ReadLoaded`] | a task of a read → client session |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
@@ -36,7 +37,7 @@
 //! | [`SendProgress`] | node → state machine |
 //! | [`EndWatches`], [`Rebuilt`] | scrub → state machine |
 //! | [`LoadCheckpoint`] | scrub → state machine → checkpoint |
-//! | [`Command`] | dispatch, forward → raft |
+//! | [`Command`] | gateway, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Trim`] | raft → log store |
 //! | [`Retire`], [`DropBacklog`] | raft → peer |
@@ -65,11 +66,10 @@
 
 use actix::{Message, Recipient};
 use bytes::Bytes;
-use quorate_core::gateway::ReadRoute;
+use quorate_core::gateway::{Round, Submission};
 use quorate_core::replica;
-use quorate_core::wire::forward::Request;
 use quorate_protocol::types::{Entry, Index, NodeId};
-use quorate_protocol::wire::client::OpResult;
+use quorate_protocol::wire::client::{Failure, OpResult};
 use quorate_raft as raft;
 use tokio::sync::mpsc;
 
@@ -120,12 +120,12 @@ pub struct Read {
 /// Pass these requests of a thread's client on, together with those of its other clients.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub(crate) struct Dispatch {
-    /// What goes to this node's Raft.
-    pub(crate) requests: Vec<(Request, Reply)>,
-    /// What the thread answers from the state.
-    pub(crate) questions: Vec<(ReadRoute, Question)>,
-}
+pub(crate) struct Dispatch(pub(crate) Submission<Reply, Question>);
+
+/// The read index of a round of reads is applied, or there will be none.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Confirmed(pub(crate) Round, pub(crate) Result<(), Failure>);
 
 /// Hand these outcomes to the thread's clients.
 #[derive(Message)]

@@ -59,7 +59,12 @@ pub enum Question {
     Read {
         /// The keys and options of the read.
         op: ReadOp,
-        /// When the read arrived; set only for linearizable reads.
+        /// Receives the answer.
+        reply: Reply,
+    },
+    /// How far the state has got. The answer is empty, and has the applied index.
+    Applied {
+        /// When a quorum was asked for the index that this question waits for, if one was.
         asked: Option<Moment>,
         /// Receives the answer.
         reply: Reply,
@@ -79,12 +84,17 @@ pub enum Question {
 }
 
 impl Question {
+    /// A lease to renew, and the question that answers its renewal.
+    pub(crate) fn renewal(lease: u64, reply: Reply) -> (u64, Self) {
+        (lease, Self::Read { op: ReadOp::Lease(lease, false), reply })
+    }
+
     /// The key, if the question reads exactly one.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Question::Read { op, .. } => op.key(),
-            Question::Status { .. } | Question::NextId { .. } => None,
+            Question::Applied { .. } | Question::Status { .. } | Question::NextId { .. } => None,
         }
     }
 
@@ -96,7 +106,9 @@ impl Question {
     /// Answers the question with a failure.
     pub fn refuse(self, failure: Failure) {
         match self {
-            Question::Read { reply, .. } | Question::Status { reply } => reply.fail(failure),
+            Question::Read { reply, .. }
+            | Question::Applied { reply, .. }
+            | Question::Status { reply } => reply.fail(failure),
             Question::NextId { reply, .. } => reply.send(Err(failure)),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use actix::Recipient;
 use futures_util::TryFutureExt;
+use quorate_core::gateway::Round;
 pub use quorate_core::replica::Outcome;
 use quorate_core::wire::forward::{LARGE_RESULT_BYTES, shorten};
 use quorate_protocol::types::Index;
@@ -13,7 +14,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use quorate_state::kv::{Found, Value};
 use tokio::sync::oneshot;
 
-use super::{Answered, Deliver, Notify};
+use super::{Answered, Confirmed, Deliver, Notify};
 use crate::monitoring::audit::AuditedAction;
 
 /// The return address of a client's connection.
@@ -35,6 +36,7 @@ pub struct Connection {
 pub(crate) struct ClientThread {
     pub(crate) number: usize,
     pub(crate) answers: Recipient<Deliver>,
+    pub(crate) rounds: Recipient<Confirmed>,
     pub(crate) notices: Recipient<Notify>,
 }
 
@@ -53,6 +55,7 @@ enum Waiter {
         id: u64,
     },
     Once(oneshot::Sender<Outcome>),
+    Round(Arc<ClientThread>, Round),
     /// Another handle, whose answer also goes to the audit log.
     Audited(Box<(AuditedAction, Reply)>),
     /// Another handle, whose caller loads values from files by itself.
@@ -85,6 +88,11 @@ impl Reply {
         let (to, outcome) = oneshot::channel();
         let outcome = outcome.unwrap_or_else(|_| Outcome::failed(dropped()));
         (Self::to(Waiter::Once(to)), outcome)
+    }
+
+    /// A handle for the confirmation of a thread's reads.
+    pub(crate) fn round(to: &Arc<ClientThread>, round: Round) -> Self {
+        Self::to(Waiter::Round(Arc::clone(to), round))
     }
 
     /// Also writes the answer to the audit log, if the request is an operator's action.
@@ -124,7 +132,7 @@ impl Reply {
             Some(Waiter::Session { to, .. }) => Some(to),
             Some(Waiter::Audited(audited)) => audited.1.connection(),
             Some(Waiter::LeavingValues(leaving)) => leaving.1.connection(),
-            Some(Waiter::Once(_) | Waiter::Nobody) | None => None,
+            Some(Waiter::Once(_) | Waiter::Round(..) | Waiter::Nobody) | None => None,
         }
     }
 
@@ -169,6 +177,7 @@ pub struct Answers {
     threads: BTreeMap<usize, Addressed<ClientThread, Reply>>,
     sessions: BTreeMap<u64, Addressed<Connection, u64>>,
     single: Vec<(oneshot::Sender<Outcome>, Outcome)>,
+    rounds: Vec<(Arc<ClientThread>, Round, Result<(), Failure>)>,
 }
 
 impl Answers {
@@ -188,6 +197,9 @@ impl Answers {
                 list.push((id, outcome));
             }
             Some(Waiter::Once(to)) => self.single.push((to, outcome)),
+            Some(Waiter::Round(to, round)) => {
+                self.rounds.push((to, round, outcome.result.map(drop)));
+            }
             Some(Waiter::Audited(audited)) => {
                 let (act, reply) = *audited;
                 act.answered(outcome.index, &outcome.result);
@@ -205,6 +217,9 @@ impl Answers {
         }
         for (to, list) in self.sessions.into_values() {
             to.answers.do_send(Answered(list));
+        }
+        for (to, round, result) in self.rounds {
+            to.rounds.do_send(Confirmed(round, result));
         }
         self.single.into_iter().for_each(|(to, outcome)| drop(to.send(outcome)));
     }

@@ -226,7 +226,7 @@ impl RaftActor {
         // Reads that arrived together were confirmed together, and count once.
         let mut counted = None;
         for (_, question) in &reads {
-            if let Question::Read { asked: Some(asked), .. } = question
+            if let Question::Applied { asked: Some(asked), .. } = question
                 && counted != Some(*asked)
             {
                 counted = Some(*asked);

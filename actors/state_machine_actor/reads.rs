@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::replica::{AppliedSummary, Shared};
-use quorate_protocol::types::Index;
+use quorate_protocol::types::{Index, Moment};
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure, Success};
 use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
 
@@ -35,36 +35,31 @@ impl Reader {
     pub(crate) fn answer(&self, state: &StateMachine, question: Question, answers: &mut Answers) {
         let index = state.applied();
         match question {
-            Question::Read { op, asked, reply } => {
-                if let Some(asked) = asked {
-                    self.shared.note_confirmed(asked);
-                }
-                match self.find(state, &op) {
-                    Ok(mut found) if !found.values.is_empty() => {
-                        let reply = reply.pass_values(&mut found);
-                        if found.values.is_empty() {
-                            return answers.add(reply, Outcome::at(index, Ok(found.result)));
-                        }
-                        tasks::spawn(answer_from_disk(
-                            Arc::clone(&self.state),
-                            op,
-                            found,
-                            index,
-                            reply,
-                        ));
-                    }
-                    found => {
-                        answers.add(reply, Outcome::at(index, found.map(|it| it.result)));
-                    }
-                }
+            Question::Applied { asked, reply } => {
+                answers.add(reply, caught_up(&self.shared, asked, index));
             }
+            Question::Read { op, reply } => match self.find(state, &op) {
+                Ok(mut found) if !found.values.is_empty() => {
+                    let reply = reply.pass_values(&mut found);
+                    if found.values.is_empty() {
+                        return answers.add(reply, Outcome::at(index, Ok(found.result)));
+                    }
+                    tasks::spawn(answer_from_disk(
+                        Arc::clone(&self.state),
+                        op,
+                        found,
+                        index,
+                        reply,
+                    ));
+                }
+                found => {
+                    answers.add(reply, Outcome::at(index, found.map(|it| it.result)));
+                }
+            },
             Question::NextId { session, reply } => {
                 reply.send(state.next_id(session).map(HelloAnswer::NextId));
             }
-            Question::Status { reply } => {
-                let result = Ok(Success::Status(Box::new(self.reporter.status())));
-                answers.add(reply, Outcome::at(index, result));
-            }
+            Question::Status { reply } => answers.add(reply, self.status(index)),
         }
     }
 
@@ -82,27 +77,24 @@ impl Reader {
     /// Takes out and answers the questions of probes and of `status`. They must not wait for the
     /// state's lock, which a stuck thread may hold. The state must be new enough for them.
     pub(crate) fn answer_probes(&self, questions: &mut Vec<Question>, answers: &mut Answers) {
-        let catch_up = ReadOp::catch_up();
-        let is_probe = |it: &mut Question| match it {
-            Question::Read { op, asked, .. } => *op == catch_up && asked.is_none(),
-            Question::Status { .. } => true,
-            Question::NextId { .. } => false,
-        };
+        let is_probe =
+            |it: &mut _| matches!(it, Question::Applied { .. } | Question::Status { .. });
         for question in questions.extract_if(.., is_probe) {
-            let summary = self.shared.applied_summary().summary;
-            let index = summary.applied;
-            let (reply, found) = match question {
-                Question::Status { reply } => {
-                    (reply, Success::Status(Box::new(self.reporter.status())))
+            let index = self.shared.applied_summary().summary.applied;
+            match question {
+                Question::Applied { asked, reply } => {
+                    answers.add(reply, caught_up(&self.shared, asked, index));
                 }
-                Question::Read { reply, .. } => {
-                    let revision = summary.revision;
-                    (reply, Success::Get { revision, index: index.0, entry: None })
+                Question::Status { reply } => answers.add(reply, self.status(index)),
+                Question::Read { .. } | Question::NextId { .. } => {
+                    unreachable!("it is not a probe")
                 }
-                Question::NextId { .. } => unreachable!("it is not a probe"),
-            };
-            answers.add(reply, Outcome::at(index, Ok(found)));
+            }
         }
+    }
+
+    fn status(&self, applied: Index) -> Outcome {
+        Outcome::at(applied, Ok(Success::Status(Box::new(self.reporter.status()))))
     }
 
     fn find(&self, state: &StateMachine, op: &ReadOp) -> Result<Found, Failure> {
@@ -134,9 +126,16 @@ impl Reader {
     }
 }
 
-/// Answers the confirmed reads that only wait for their index to be applied, if that index is
-/// applied. These reads then do not wait for the state machine's current work. Returns the other
-/// questions.
+/// The answer to [`Question::Applied`].
+fn caught_up(shared: &Shared, asked: Option<Moment>, applied: Index) -> Outcome {
+    if let Some(asked) = asked {
+        shared.note_confirmed(asked);
+    }
+    Outcome::at(applied, Ok(Success::Empty))
+}
+
+/// Answers the questions that only wait for their index, if that index is applied. Reads then do
+/// not wait for the state machine's current work. Returns the other questions.
 pub(crate) fn answer_from_summary(
     shared: &Shared,
     all: Vec<(Index, Question)>,
@@ -144,15 +143,8 @@ pub(crate) fn answer_from_summary(
     let AppliedSummary { summary, answerable, .. } = shared.applied_summary();
     let mut answers = Answers::default();
     let others = all.into_iter().filter_map(|(index, question)| match question {
-        Question::Read { op, asked, reply }
-            if (Index(1)..=answerable).contains(&index) && op == ReadOp::catch_up() =>
-        {
-            if let Some(asked) = asked {
-                shared.note_confirmed(asked);
-            }
-            let index = summary.applied;
-            let found = Success::Get { revision: summary.revision, index: index.0, entry: None };
-            answers.add(reply, Outcome::at(index, Ok(found)));
+        Question::Applied { asked, reply } if (Index(1)..=answerable).contains(&index) => {
+            answers.add(reply, caught_up(shared, asked, summary.applied));
             None
         }
         question => Some((index, question)),

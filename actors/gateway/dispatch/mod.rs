@@ -1,28 +1,22 @@
-//! DispatchActor stands between the clients of one thread and the node's other threads.
+//! DispatchActor stands between the clients of one thread and the node's other threads. It runs a
+//! [`Dispatcher`], and carries out its effects.
 //!
 //! * **Writes** of all its clients go to Raft in one message, and their answers return in one.
-//! * **Reads** stay on this thread. Those that arrive together wait for one confirmation that the
-//!   node has caught up, and are then answered from the [shared state](crate::shared::applied_state). That
-//!   state may be newer than the confirmed one, which is also correct.
-//! * A busy thread holds writes and reads back for a moment, so that more of them share a round
-//!   ([`batching`](crate::gateway::forward::batching)).
+//! * **Reads** are answered on this thread, from the [shared state](crate::shared::applied_state).
 //! * **Events** are handed to their connections a few at a time (`watch_delivery`).
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_core::gateway::ReadRoute;
-use quorate_core::replica::Asked;
-use quorate_core::wire::forward::Request;
-use quorate_state::kv::ReadOp;
+use quorate_core::gateway::{Confirmer, Dispatcher, LONGEST_WAIT, Round};
 
-use crate::gateway::forward::batching::{Batching, LONGEST_WAIT};
 use crate::gateway::forward::local::Local;
-use crate::gateway::forward::{Call, ForwardActor, return_address};
-use crate::messages::reply::{Answers, ClientThread, Connection, Reply};
+use crate::gateway::forward::{Call, ForwardActor};
+use crate::messages::reply::{Answers, ClientThread, Reply};
 use crate::messages::{
-    Answered, CatchUp, Deliver, Dispatch, Drain, Flush, Notify, Question, Read, Submit,
+    CatchUp, Confirmed, Deliver, Dispatch, Drain, Flush, Notify, Propose, Question, Read, Renew,
+    Submit,
 };
 use crate::runtime::time_slice::Slice;
 use crate::runtime::{supervisor, tasks};
@@ -33,22 +27,13 @@ use watch_delivery::Notices;
 
 /// The actor of one thread that serves clients.
 pub(crate) struct DispatchActor {
+    dispatcher: Dispatcher<Reply, Question>,
     local: Local,
     forward: Addr<ForwardActor>,
     thread: Arc<ClientThread>,
-    /// Receives the confirmations.
-    own: Arc<Connection>,
-    /// What has arrived since the last drain.
-    new: Vec<Dispatch>,
     is_drain_due: bool,
-    batching: Batching,
     /// Ends the wait of the requests that are being gathered.
     batch_timer: Option<SpawnHandle>,
-    /// How many requests were answered since the last drain.
-    finished: usize,
-    /// The questions that wait for each confirmation.
-    unconfirmed: HashMap<u64, Vec<Question>>,
-    last_tag: u64,
     /// Questions about more than one key, which may take a millisecond each.
     ranges: VecDeque<Question>,
     notices: Notices,
@@ -65,21 +50,19 @@ impl DispatchActor {
     ) -> (Addr<Self>, Arc<ClientThread>) {
         let context = Context::<Self>::new();
         let address = context.address();
-        let answers = address.clone().recipient();
-        let thread =
-            Arc::new(ClientThread { number, answers, notices: address.clone().recipient() });
+        let thread = Arc::new(ClientThread {
+            number,
+            answers: address.clone().recipient(),
+            rounds: address.clone().recipient(),
+            notices: address.clone().recipient(),
+        });
         let actor = Self {
+            dispatcher: Dispatcher::default(),
             local,
             forward,
             thread: Arc::clone(&thread),
-            own: return_address(address.clone().recipient()),
-            new: Vec::new(),
             is_drain_due: false,
-            batching: Batching::default(),
             batch_timer: None,
-            finished: 0,
-            unconfirmed: HashMap::new(),
-            last_tag: 0,
             ranges: VecDeque::new(),
             notices: Notices::default(),
             is_catch_up_scheduled: false,
@@ -99,69 +82,43 @@ impl DispatchActor {
         if let Some(timer) = self.batch_timer.take() {
             ctx.cancel_future(timer);
         }
-        self.batching.drained(std::mem::take(&mut self.finished));
-        let mut requests: Vec<(Request, Reply)> = Vec::new();
-        let mut routes: Vec<(ReadRoute, Vec<Question>)> = Vec::new();
-        for new in self.new.drain(..) {
-            requests.extend(new.requests);
-            for (route, question) in new.questions {
-                match routes.iter_mut().find(|(known, _)| *known == route) {
-                    Some((_, questions)) => questions.push(question),
-                    None => routes.push((route, vec![question])),
-                }
-            }
+        let Local { raft, node_status, .. } = &self.local;
+        let effects = self.dispatcher.drain(&node_status.shared, supervisor::refusal().as_ref());
+        if !effects.proposals.is_empty() {
+            raft.do_send(Propose(effects.proposals));
         }
-        let thread = &self.thread;
-        self.local.execute(requests.into_iter().map(|(it, reply)| (it, reply.through(thread))));
-        for (route, questions) in routes {
-            self.route(route, questions, ctx);
+        if !effects.renewals.is_empty() {
+            raft.do_send(Renew(effects.renewals));
         }
-    }
-
-    fn route(&mut self, route: ReadRoute, questions: Vec<Question>, ctx: &mut Context<Self>) {
-        if let Some(refusal) = supervisor::refusal().filter(|_| route != ReadRoute::Here) {
-            return Question::refuse_all(questions, &refusal);
+        for (round, confirmer) in effects.rounds {
+            self.confirm(round, confirmer);
         }
-        let op = ReadOp::catch_up();
-        match route {
-            ReadRoute::Here => self.answer_if_applied(questions, ctx),
-            ReadRoute::Confirmed | ReadRoute::Leased => {
-                let may_use_lease = route == ReadRoute::Leased;
-                let asked = (!may_use_lease).then(|| self.local.node_status.clock.now());
-                let questions = vec![Question::Read { op, asked, reply: self.hold(questions) }];
-                self.local.raft.do_send(Read { questions, may_use_lease });
-            }
-            ReadRoute::Retried => {
-                let reply = self.hold(questions);
-                self.forward.do_send(Submit(vec![(Call::Read(op), reply)]));
-            }
-            ReadRoute::Elsewhere => {
-                Question::refuse_all(questions, &self.local.node_status.not_leader());
-            }
+        if !effects.waiting.is_empty() {
+            self.local.query(effects.waiting);
+        }
+        if !effects.ready.is_empty() {
+            self.answer(effects.ready, ctx);
+        }
+        if !effects.redirected.is_empty() {
+            Question::refuse_all(effects.redirected, &self.local.node_status.not_leader());
+        }
+        for (questions, failure) in effects.refused {
+            Question::refuse_all(questions, &failure);
         }
     }
 
-    /// Keeps questions until the returned handle is answered.
-    fn hold(&mut self, questions: Vec<Question>) -> Reply {
-        self.last_tag += 1;
-        self.unconfirmed.insert(self.last_tag, questions);
-        Reply::session(&self.own, self.last_tag)
-    }
-
-    /// Answers the questions for which the state is new enough, and passes the others to the state
-    /// machine.
-    fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
-        let shared = &self.local.node_status.shared;
-        let applied = shared.applied_summary();
-        let must_wait = |question: &mut Question| {
-            let index = question.read().map(|op| shared.index_for(op, applied.summary.revision));
-            !applied.is_above_watermark || index > Some(applied.answerable)
+    /// Asks for the read index of a round. [`Confirmed`] arrives once it is applied.
+    fn confirm(&self, round: Round, confirmer: Confirmer) {
+        let reply = Reply::round(&self.thread, round);
+        let asked = match confirmer {
+            Confirmer::Forwarder => {
+                return self.forward.do_send(Submit(vec![(Call::Confirm, reply)]));
+            }
+            Confirmer::Quorum => Some(self.local.node_status.clock.now()),
+            Confirmer::Lease => None,
         };
-        let waiting: Vec<Question> = questions.extract_if(.., must_wait).collect();
-        if !waiting.is_empty() {
-            self.local.query(waiting);
-        }
-        self.answer(questions, ctx);
+        let questions = vec![Question::Applied { asked, reply }];
+        self.local.raft.do_send(Read { questions, may_use_lease: confirmer == Confirmer::Lease });
     }
 
     /// Answers single-key questions at once, and the others as time allows.
@@ -209,12 +166,9 @@ impl Actor for DispatchActor {
 
 impl Handler<Dispatch> for DispatchActor {
     type Result = ();
-    fn handle(&mut self, new: Dispatch, ctx: &mut Self::Context) {
-        let is_local = |(route, _): &&(ReadRoute, Question)| *route == ReadRoute::Here;
-        let local = new.questions.iter().filter(is_local).count();
-        self.batching.arrived(new.requests.len() + new.questions.len() - local);
-        self.new.push(new);
-        if local > 0 || !self.batching.should_wait() {
+    fn handle(&mut self, Dispatch(new): Dispatch, ctx: &mut Self::Context) {
+        let may_wait = self.dispatcher.submit(new);
+        if !may_wait {
             return self.drain_soon(ctx);
         }
         self.batch_timer.get_or_insert_with(|| ctx.run_later(LONGEST_WAIT, Self::drain_soon));
@@ -229,26 +183,18 @@ impl Handler<Drain> for DispatchActor {
     }
 }
 
-/// The confirmations.
-impl Handler<Answered> for DispatchActor {
+impl Handler<Confirmed> for DispatchActor {
     type Result = ();
-    fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
-        for (tag, outcome) in outcomes {
-            let questions = self.unconfirmed.remove(&tag).unwrap_or_default();
-            self.finished += questions.len();
-            self.drain_soon(ctx);
-            match outcome.result {
-                Ok(_) => self.answer(questions, ctx),
-                Err(failure) => Question::refuse_all(questions, &failure),
-            }
-        }
+    fn handle(&mut self, Confirmed(round, result): Confirmed, ctx: &mut Self::Context) {
+        self.dispatcher.confirmed(round, result);
+        self.drain_soon(ctx);
     }
 }
 
 impl Handler<Deliver> for DispatchActor {
     type Result = ();
     fn handle(&mut self, Deliver(outcomes): Deliver, ctx: &mut Self::Context) {
-        self.finished += outcomes.len();
+        self.dispatcher.answered(outcomes.len());
         self.drain_soon(ctx);
         let mut answers = Answers::default();
         outcomes.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));

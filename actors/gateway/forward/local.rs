@@ -1,4 +1,5 @@
-//! Hands requests to this node's own actors, whether they come from its clients or another node.
+//! Hands forwarded requests to this node's own actors, whether they come from its own forwarder or
+//! from another node.
 
 use std::sync::Arc;
 
@@ -6,7 +7,6 @@ use actix::Addr;
 use bytes::Bytes;
 use quorate_core::wire::forward::Request;
 use quorate_protocol::types::{Index, Position};
-use quorate_state::kv::ReadOp;
 
 use crate::log_store_actor::LogStoreActor;
 use crate::messages::reply::{Connection, Reply};
@@ -45,10 +45,7 @@ impl Local {
                     proposals.push(Proposal { command, reply, place: None });
                 }
                 Request::Forget(_) => reply.succeed(),
-                Request::Renew(lease) => {
-                    let op = ReadOp::Lease(lease, false);
-                    renewals.push((lease, Question::Read { op, asked: None, reply }));
-                }
+                Request::Renew(lease) => renewals.push(Question::renewal(lease, reply)),
                 Request::Status if self.node_status.leads() => {
                     self.query([Question::Status { reply }]);
                 }
@@ -81,7 +78,7 @@ impl Local {
 
     /// Applies the log up to a committed position, and then answers with the applied index.
     pub(crate) fn apply_up_to(&self, position: Position, reply: Reply) {
-        let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
+        let question = Question::Applied { asked: None, reply };
         let unanswered =
             answer_from_summary(&self.node_status.shared, vec![(position.index, question)]);
         if !unanswered.is_empty() {

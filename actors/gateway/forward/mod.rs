@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::forward::{Config, Distance, Finished, Forwarder, Route};
+use quorate_core::gateway::{Batching, LONGEST_WAIT};
 use quorate_core::wire::forward::Answer;
 use quorate_protocol::types::Moment;
-use quorate_state::kv::ReadOp;
 
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
@@ -21,13 +21,11 @@ use crate::shared::budget::SPARE;
 use crate::shared::node_status::level_exchange::{draw, session_number};
 use quorate_core::replica::refusals::leaving;
 
-pub(crate) mod batching;
 pub(crate) mod incoming;
 pub(crate) mod link;
 pub(crate) mod local;
 mod unsent_answers;
 
-use batching::{Batching, LONGEST_WAIT};
 use link::Links;
 use local::Local;
 pub(crate) use quorate_core::forward::Call;
@@ -156,13 +154,13 @@ impl ForwardActor {
         }
     }
 
-    fn read(&self, now: Moment, reads: Vec<(u64, ReadOp)>) {
+    fn read(&self, now: Moment, reads: Vec<u64>) {
         if reads.is_empty() {
             return;
         }
-        let questions = reads.into_iter().map(|(tag, op)| {
+        let questions = reads.into_iter().map(|tag| {
             let reply = Reply::session(&self.connection, tag);
-            Question::Read { op, asked: Some(now), reply }
+            Question::Applied { asked: Some(now), reply }
         });
         self.local.raft.do_send(Read { questions: questions.collect(), may_use_lease: false });
     }

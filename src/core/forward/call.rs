@@ -6,7 +6,7 @@ use super::own_results::{OwnResult, Stage};
 use quorate_protocol::types::{Moment, SessionId, TokenId};
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure};
 use quorate_raft::Inability;
-use quorate_state::kv::{Command, ReadOp, WriteOp};
+use quorate_state::kv::{Command, WriteOp};
 
 /// How long a call is tried, unless writes are slow.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,8 +42,8 @@ pub enum Call {
     Admin(Admin),
     /// Asks for the leader's status.
     Status,
-    /// A linearizable read of this node's state.
-    Read(ReadOp),
+    /// Waits until this node has applied all that the cluster has committed.
+    Confirm,
 }
 
 impl Call {
@@ -86,7 +86,7 @@ impl<W> Pending<W> {
         let has_no_id = match &self.call {
             Call::Command { command: Command::Write { session, .. }, .. } => *session == 0,
             Call::Command { .. } | Call::Admin(_) => true,
-            Call::Write { .. } | Call::Renew { .. } | Call::Status | Call::Read(_) => false,
+            Call::Write { .. } | Call::Renew { .. } | Call::Status | Call::Confirm => false,
         };
         !has_no_id || self.unsettled == 0
     }
@@ -106,7 +106,7 @@ impl<W> Pending<W> {
     /// the call has had no effect. A call that does not need this node's state is refused only if
     /// no leader can be reached.
     pub(super) fn sent_on(&self, inability: Option<Inability>) -> Option<Failure> {
-        let is_read = matches!(self.call, Call::Read(_));
+        let is_read = matches!(self.call, Call::Confirm);
         let needs_state = is_read || self.call.write().is_some();
         let why = match inability.filter(|_| is_read || self.unsettled == 0)? {
             Inability::CutOff => "reaches no leader",

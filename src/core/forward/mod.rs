@@ -33,7 +33,7 @@ use crate::wire::forward::Request;
 use quorate_protocol::types::{Index, Moment, NodeId, Position, SessionId, Term, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
 use quorate_raft::{Inability, Status};
-use quorate_state::kv::{ReadOp, WriteOp};
+use quorate_state::kv::WriteOp;
 
 mod answers;
 mod call;
@@ -122,8 +122,8 @@ pub struct Effects<W> {
     pub missed: Vec<(u64, Bytes)>,
     /// Requests to send along the route.
     pub requests: Vec<(u64, Request)>,
-    /// Linearizable reads to make on this node.
-    pub reads: Vec<(u64, ReadOp)>,
+    /// Get a read index from this node's Raft, and answer these tags once it is applied.
+    pub reads: Vec<u64>,
     /// Pass this to Raft as [`Input::Committed`](quorate_raft::Input::Committed), and call
     /// [`Forwarder::applied`] once its index is applied.
     pub committed: Option<Position>,
@@ -355,7 +355,7 @@ impl<W> Forwarder<W> {
             || !self.openings.is_empty()
             || !self.closing.is_empty()
             || (self.is_stopping && !self.unconfirmed.is_empty())
-            || self.calls.values().any(|pending| !matches!(pending.call, Call::Read(_)))
+            || self.calls.values().any(|pending| !matches!(pending.call, Call::Confirm))
     }
 
     /// Ends what has waited too long, and collects the calls that are due for an attempt.

@@ -24,7 +24,7 @@ impl<W> Forwarder<W> {
         if let Some(failure) = pending.sent_on(self.inability) {
             return self.fail(now, tag, failure);
         }
-        let is_local = matches!(pending.call, Call::Read(_));
+        let is_local = matches!(pending.call, Call::Confirm);
         if !pending.may_send() || (self.route.is_none() && !is_local) {
             return;
         }
@@ -51,8 +51,8 @@ impl<W> Forwarder<W> {
             Call::Admin(admin) => out.requests.push((tag, Request::Admin(admin))),
             Call::Status => out.requests.push((tag, Request::Status)),
             // A read cannot get lost, so only a refused one is repeated.
-            Call::Read(_) if pending.unsettled > 0 => return,
-            Call::Read(op) => out.reads.push((tag, op)),
+            Call::Confirm if pending.unsettled > 0 => return,
+            Call::Confirm => out.reads.push(tag),
         }
         pending.unsettled += 1;
         pending.due = now + silence;

@@ -8,6 +8,7 @@
 //! | How current must the rights be? | [`may_gain_rights`], [`Way::renewal_check`], [`Way::admin_route`] |
 //! | Where is a read answered? | [`Way::read_route`] |
 //! | How does a write reach the leader? | [`Way::write_route`] |
+//! | When does it go there, and when is a read answered? | [`Dispatcher`] |
 //!
 //! `actors/gateway` and the simulator carry these decisions out, and make none of their own.
 //!
@@ -18,6 +19,8 @@
 //! * the [forwarder](crate::forward) executes single calls, and repeats them after a failover.
 
 mod admission;
+mod batching;
+mod dispatcher;
 mod duplicate_checks;
 mod routes;
 #[cfg(test)]
@@ -28,5 +31,7 @@ pub use admission::{
     Admission, MAX_NESTING, Rejection, Rule, Upgrade, VALUE_MARGIN_BYTES, check_forwarded,
     check_proposal, check_size, is_lack_of_space_or_level,
 };
+pub use batching::{Batching, LONGEST_WAIT};
+pub use dispatcher::{Confirmer, Dispatched, Dispatcher, Round, Submission};
 pub use duplicate_checks::DuplicateChecks;
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

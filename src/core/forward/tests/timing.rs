@@ -37,7 +37,7 @@ fn slow_disks_lengthen_the_waits_for_a_resend_and_for_the_end() {
     for (call, delay_ms, sends, end) in [
         (Call::Status, 0, &[0, 2_000, 4_000][..], 5_000),
         (Call::Status, 300, &[0, 2_600, 5_200], 6_200),
-        (Call::Read(ReadOp::Tokens), 0, &[0], 5_000),
+        (Call::Confirm, 0, &[0], 5_000),
         (Call::Admin(Admin::Snapshot), 0, &[0], 30_000),
         // It tries to open three sessions, and then closes the first.
         (write(), 300, &[0, 2_600, 5_200, 6_200], 6_200),
@@ -45,7 +45,7 @@ fn slow_disks_lengthen_the_waits_for_a_resend_and_for_the_end() {
         let mut forwarder = forwarder();
         forwarder.observe(&Status { write_delay: Duration::from_millis(delay_ms), ..heard() });
         forwarder.submit(Moment(0), call.clone(), 1);
-        assert_eq!(forwarder.needs_leader(), !matches!(call, Call::Read(_)));
+        assert_eq!(forwarder.needs_leader(), !matches!(call, Call::Confirm));
         assert_eq!(forwarder.pause(), Some(PAUSE));
         let mut sent = Vec::new();
         let ended = (0..40_000).step_by(20).find(|ms| {
@@ -106,7 +106,7 @@ fn an_unable_node_sends_on_the_calls_that_it_cannot_finish_and_has_not_sent() {
         let (mut forwarder, _) = sent(write());
         forwarder.config.calls = 4;
         forwarder.observe(&Status { inability: Some(inability), ..heard() });
-        for call in [write(), Call::Read(ReadOp::Tokens), Call::Status] {
+        for call in [write(), Call::Confirm, Call::Status] {
             forwarder.submit(Moment(0), call, 3);
         }
         let finished = at(&mut forwarder, 20).finished.into_iter();

@@ -147,7 +147,7 @@ impl Cluster {
             self.server().answer_write(id, &reply, outcome);
         }
         for (question, failure) in effects.refused {
-            self.server().refuse_read(id, &question, failure);
+            self.server().refuse(id, &question, failure);
         }
         if trim.is_some_and(|to| !self.trim(id, to)) {
             return false;

@@ -233,14 +233,31 @@ impl Cluster {
         request: Option<(u64, u64)>,
         place: Option<WritePosition>,
     ) {
-        let Some(process) = &self.machine(node).process else { return };
+        let proposal = self.proposal(node, command, request, place);
+        self.propose(node, proposal.into_iter().collect());
+    }
+
+    /// Gives a command the handle for its answer, if the node runs.
+    pub(crate) fn proposal(
+        &self,
+        node: NodeId,
+        command: Bytes,
+        request: Option<(u64, u64)>,
+        place: Option<WritePosition>,
+    ) -> Option<Proposal<Reply>> {
+        let process = self.machine(node).process.as_ref()?;
         let executed = Index(self.executed_at.len() as u64);
         let reached = process.replica.node().status().last_index.max(executed);
         let window = self.plan.knobs.window;
         let client = |(conn, id)| Reply::Client { conn: (conn, window), id, reached };
-        let reply = request.map_or(Reply::Nobody, client);
-        self.tell_admission(node, &[]);
-        self.step(node, Input::Propose(vec![Proposal { command, reply, place }]));
+        Some(Proposal { command, reply: request.map_or(Reply::Nobody, client), place })
+    }
+
+    pub(crate) fn propose(&mut self, node: NodeId, proposals: Vec<Proposal<Reply>>) {
+        if !proposals.is_empty() {
+            self.tell_admission(node, &[]);
+            self.step(node, Input::Propose(proposals));
+        }
     }
 
     /// At some ticks, changes the round-trip times and the trouble that a node reports. Some nodes

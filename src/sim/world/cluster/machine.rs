@@ -8,6 +8,7 @@ use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
 use quorate_core::file_consistency::{self, Evidence, StartupCheck};
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
+use quorate_core::gateway::Dispatcher;
 use quorate_core::replica::{self, Reads, Replica, Shared};
 use quorate_core::store_presence::StoreBegins;
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
@@ -380,6 +381,7 @@ impl Machine {
             installs: false,
             accepted: Index(0),
             held_up: BTreeSet::new(),
+            dispatcher: Dispatcher::default(),
             relays: Relays::default(),
             reported: BTreeMap::new(),
             mailbox: timers.map(Mailbox::new),

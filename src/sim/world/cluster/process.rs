@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::applied_watermark::AppliedWatermark;
+use quorate_core::gateway::{Dispatcher, Round};
 use quorate_core::replica::{self, Apply, Asked, Outcome, Proposal, Reads, Replica, Shared};
 use quorate_core::wal::Wal;
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Position, Term, Ticket};
@@ -23,13 +24,14 @@ use crate::coverage::{Coverage, Sometimes};
 use crate::host::{self, Address};
 use crate::world::server::tunnels::Relays;
 
-pub(crate) type Host = host::Host<Reply, ConnectionRead>;
+pub(crate) type Host = host::Host<Reply, Question>;
 pub(crate) type Input = replica::Input<Host>;
 
 /// A running node.
 pub(crate) struct Process {
     pub(crate) replica: Replica<Host>,
-    pub(crate) reads: Reads<ConnectionRead>,
+    pub(crate) dispatcher: Dispatcher<Reply, Question>,
+    pub(crate) reads: Reads<Question>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) wal: Wal,
     pub(crate) state: StateMachine,
@@ -116,6 +118,8 @@ pub(crate) fn salt(node: NodeId, epoch: u64) -> u64 {
 
 /// The connection number that represents a process's gateway.
 pub(crate) const GATEWAY: u64 = u64::MAX;
+/// The one that represents its clients of etcd's API.
+pub(crate) const ETCD: u64 = u64::MAX - 2;
 
 /// The results that wait until the process's gateway takes them.
 pub(crate) struct Mailbox {
@@ -126,7 +130,11 @@ pub(crate) struct Mailbox {
     pub(crate) applied: Vec<(Entry, OpResult)>,
     /// The answers to forwarded writes, each with the term in which it was given.
     pub(crate) answers: Vec<(Sender, Term, Outcome)>,
-    /// The answers to reads, by their tags.
+    /// The rounds of reads that the forwarder must confirm.
+    pub(crate) rounds: Vec<Round>,
+    /// The answers to the forwarder's requests for a read index, by their tags.
+    pub(crate) confirmed: Vec<(u64, Outcome)>,
+    /// The answers to reads of etcd's API, by the numbers of their calls.
     pub(crate) reads: Vec<(u64, Outcome)>,
     pub(crate) notices: Vec<Vec<(u64, Notice)>>,
     /// Whether events were left for the gateway's next step.
@@ -140,6 +148,8 @@ impl Mailbox {
             reports: BTreeMap::new(),
             applied: Vec::new(),
             answers: Vec::new(),
+            rounds: Vec::new(),
+            confirmed: Vec::new(),
             reads: Vec::new(),
             notices: Vec::new(),
             has_unsent_events: false,
@@ -235,8 +245,29 @@ pub(crate) struct ConnectionRead {
     pub(crate) op: ReadOp,
 }
 
-impl Asked for ConnectionRead {
+/// What waits for an index to be applied.
+#[derive(Clone, Debug)]
+pub(crate) enum Question {
+    Read(ConnectionRead),
+    /// The reads that the dispatcher holds.
+    Round(Round),
+    /// The forwarder's call with this tag.
+    Forwarded(u64),
+}
+
+impl Question {
+    /// Its connection and id. A round has none: each of its reads is followed by itself.
+    pub(crate) fn name(&self) -> Option<(u64, u64)> {
+        match self {
+            Self::Read(read) => Some((read.conn, read.id)),
+            Self::Round(_) => None,
+            Self::Forwarded(tag) => Some((GATEWAY, *tag)),
+        }
+    }
+}
+
+impl Asked for Question {
     fn read(&self) -> Option<&ReadOp> {
-        Some(&self.op)
+        if let Self::Read(read) = self { Some(&read.op) } else { None }
     }
 }

@@ -12,7 +12,7 @@ use quorate_state::kv::ReadOp;
 
 use super::Cluster;
 use super::audit::unanswered_requests::Request;
-use super::process::{ConnectionRead, Input};
+use super::process::{ConnectionRead, Input, Question};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::Power;
@@ -138,7 +138,7 @@ impl Cluster {
         self.aim_read(chance.pick(&self.ids()));
         if chance.percent(30) {
             let question = self.aimed_question();
-            self.step(node, Input::Renew(vec![(AIMED, question)]));
+            self.step(node, Input::Renew(vec![(AIMED, Question::Read(question))]));
         }
         if let Some(command) = self.aim.executed.clone().filter(|_| chance.percent(50)) {
             self.aim.last_id += 1;
@@ -168,7 +168,7 @@ impl Cluster {
             let question = self.aimed_question();
             let Some(process) = &mut self.machine_mut(node).process else { return };
             process.waits.begin(now, Request::Read(AIMED, question.id));
-            self.server().ask_state(node, vec![(Index(0), question)]);
+            self.server().ask_state(node, vec![(Index(0), Question::Read(question))]);
         }
     }
 

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::forward::{self, Distance, Finished, Forwarded, Forwarder, Route, recall_missed};
+use quorate_core::applied_watermark::below_watermark;
+use quorate_core::forward::{
+    self, Call, Distance, Finished, Forwarded, Forwarder, Route, recall_missed,
+};
 use quorate_core::gateway::check_forwarded;
 use quorate_core::replica::{Outcome, Proposal, Yielding};
 use quorate_core::wire::forward::{Answer, Request};
@@ -20,9 +23,7 @@ use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::process::{
-    ConnectionRead, GATEWAY, Input, Process, Reply, Sender, salt,
-};
+use crate::world::cluster::process::{Input, Process, Question, Reply, Sender, salt};
 
 pub(super) const SESSION_TTL_MS: u64 = 60_000;
 
@@ -128,9 +129,22 @@ impl Gateway {
         if process.publisher.has_work() {
             cluster.server().begin_to_catch_up(self.id);
         }
+        self.dispatch(cluster, scene.now);
         self.forward(cluster, scene)?;
         checks::age_is_true(scene, self.process(cluster))?;
         scene.checks.nothing_is_late(scene.now, self.id)
+    }
+
+    /// Starts the new reads of etcd's API, and refuses those that have waited too long.
+    fn dispatch(&mut self, cluster: &mut Cluster, now: Moment) {
+        cluster.server().dispatch(self.id);
+        let process = self.process(cluster);
+        for round in process.mailbox.iter_mut().flat_map(|mailbox| mailbox.rounds.drain(..)) {
+            self.forwarder.submit(now, Call::Confirm, Waiter::Round(round));
+        }
+        for question in process.reads.overdue(now).collect::<Vec<_>>() {
+            cluster.server().refuse(self.id, &question, below_watermark(self.id));
+        }
     }
 
     fn set_conditions(&self, process: &mut Process, now: Moment) {
@@ -153,11 +167,14 @@ impl Gateway {
                 self.forwarder.answered(scene.now, answer, None);
             });
         }
-        for (tag, Outcome { index, result }) in mailbox.reads.drain(..) {
+        for (tag, Outcome { index, result }) in mailbox.confirmed.drain(..) {
             if let Some(asked) = self.asked.remove(&tag).filter(|_| index > Index(0)) {
                 process.shared.note_confirmed(asked);
             }
             self.forwarder.answered(scene.now, Answer { tag, index, result }, None);
+        }
+        for (call, outcome) in mailbox.reads.drain(..) {
+            self.etcd.answered(call, outcome.result);
         }
         for (to, term, outcome) in std::mem::take(&mut mailbox.answers) {
             self.answer(cluster, scene, (to, term), outcome);
@@ -307,9 +324,10 @@ impl Gateway {
             let sender = Sender { node: self.id, epoch: self.epoch, tag };
             scene.links.send(cluster, self.id, leader, Packet::Request(sender, request));
         }
-        for (tag, op) in effects.reads {
+        for tag in effects.reads {
             self.asked.insert(tag, now);
-            cluster.server().read(self.id, ConnectionRead { conn: GATEWAY, id: tag, op });
+            let questions = vec![Question::Forwarded(tag)];
+            cluster.step(self.id, Input::Read { questions, may_use_lease: false });
         }
         if let Some(position) = effects.committed {
             cluster.feed(self.id, raft::Input::Committed(position));
@@ -338,6 +356,10 @@ impl Gateway {
                 )
             }
             Waiter::Twin => scene.own_results.twin_answered(it.result, &mut scene.coverage),
+            Waiter::Round(round) => {
+                cluster.server().confirmed(self.id, round, it.result.map(drop));
+                Ok(())
+            }
             Waiter::Etcd(call) => {
                 self.etcd.answered(call, it.result);
                 Ok(())

@@ -1,8 +1,8 @@
 //! A workload in which every member serves clients: it forwards their writes
 //! ([`quorate_core::forward`]) and speaks etcd's API ([`quorate_etcd`]).
 //!
-//! The forwarder and the translation of etcd's API are real. Clocks are exact, so time limits can
-//! be checked precisely.
+//! The dispatcher, the forwarder and the translation of etcd's API are real. Clocks are exact, so
+//! time limits can be checked precisely.
 //!
 //! | File | Job |
 //! |---|---|
@@ -15,6 +15,7 @@
 
 use std::time::Duration;
 
+use quorate_core::gateway::Round;
 use quorate_protocol::types::{Moment, NodeId, TokenId};
 
 use super::World;
@@ -78,6 +79,8 @@ enum Waiter {
     /// One of many equal writes without a session.
     Twin,
     Etcd(u64),
+    /// Reads of etcd's API, which the dispatcher holds.
+    Round(Round),
 }
 
 /// What all gateways share.

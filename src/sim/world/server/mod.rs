@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::replica::Outcome;
 use quorate_protocol::types::{Index, NodeId, SessionId};
-use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, OpResult, Success, Welcome};
+use quorate_protocol::wire::client::{ErrorCode, Hello, OpResult, Success, Welcome};
 use quorate_state::kv::{Command, drawn, session_lifetime_ms};
 
 use crate::chance::Chance;
@@ -14,11 +14,11 @@ use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::world::clients::other_clusters::reply;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::process::{ConnectionRead, Reply};
-use crate::world::cluster::swarm::AIMED;
+use crate::world::cluster::process::Reply;
 use crate::world::ending::PROBE;
 use crate::world::queue::Event;
 
+mod dispatch;
 mod requests;
 pub(crate) mod tunnels;
 mod watches;
@@ -172,60 +172,6 @@ impl Server<'_> {
             if noticed {
                 self.cluster.queue.push(self.cluster.now + latency, Event::Lost { conn });
             }
-        }
-    }
-
-    /// Answers each read once its index is applied.
-    pub(crate) fn ask_state(&mut self, node: NodeId, questions: Vec<(Index, ConnectionRead)>) {
-        let Some((process, now)) = self.cluster.wind(node).filter(|_| !questions.is_empty()) else {
-            return;
-        };
-        for question in process.reads.ask(&process.shared, now, questions) {
-            self.answer_read(node, &question);
-        }
-    }
-
-    /// Answers the waiting reads whose index has been applied.
-    pub(crate) fn answer_reads(&mut self, node: NodeId) {
-        let Some((process, now)) = self.cluster.wind(node) else { return };
-        for question in process.reads.ready(&process.shared, now) {
-            self.answer_read(node, &question);
-        }
-    }
-
-    fn answer_read(&mut self, node: NodeId, question: &ConnectionRead) {
-        self.cluster.note_answer(node, question, None);
-        if self.is_turned_out(question.conn, node) {
-            return;
-        }
-        let Some(process) = &self.cluster.machine(node).process else { return };
-        let result = process.state.read(&question.op);
-        let index = process.state.applied();
-        if question.conn == AIMED {
-            return self.cluster.observer.tell(self.cluster.now, &Fact::Served { node, index });
-        }
-        if let Some(mailbox) = self.cluster.mailbox(node) {
-            return mailbox.reads.push((question.id, Outcome::at(index, result)));
-        }
-        if !self.cluster.machine(node).leads() {
-            self.cluster.observer.sometimes(Sometimes::FollowerRead);
-        }
-        self.answer_restricted(question.conn, question.id, result);
-    }
-
-    pub(crate) fn refuse_read(
-        &mut self,
-        node: NodeId,
-        question: &ConnectionRead,
-        failure: Failure,
-    ) {
-        self.cluster.note_answer(node, question, Some(&failure));
-        if failure.code == ErrorCode::NoLeader && self.cluster.machine(node).leads() {
-            self.cluster.observer.sometimes(Sometimes::ReadRefusedOnStepDown);
-        }
-        match self.cluster.mailbox(node) {
-            Some(mailbox) => mailbox.reads.push((question.id, Outcome::failed(failure))),
-            None => self.answer(question.conn, question.id, &Err(failure)),
         }
     }
 

@@ -2,7 +2,7 @@
 //! asks Raft to allow a read.
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::gateway::{Admission, RenewalCheck, Way};
+use quorate_core::gateway::{Admission, RenewalCheck, Submission, Way};
 use quorate_core::wire::forward;
 use quorate_core::write_order::WritePosition;
 use quorate_protocol::types::{NodeId, TokenId};
@@ -19,7 +19,7 @@ use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::random_workload::etcd::translate;
 use crate::token_workload::hash;
-use crate::world::cluster::process::{ConnectionRead, Input, Process};
+use crate::world::cluster::process::{ConnectionRead, Process, Question};
 use crate::world::queue::Event;
 use crate::world::server::{Conn, ConnState};
 
@@ -160,7 +160,9 @@ impl Server<'_> {
         command.encode_by(TokenId::new(token), &mut bytes);
         let command = bytes.freeze();
         if !self.is_relayed(conn) {
-            return self.cluster.propose_encoded(node, command, id.map(|id| (conn, id)), place);
+            let proposal = self.cluster.proposal(node, command, id.map(|id| (conn, id)), place);
+            let proposals = proposal.into_iter().collect();
+            return self.submit(node, Submission { proposals, ..Submission::default() });
         }
         self.pass_on(
             node,
@@ -176,7 +178,8 @@ impl Server<'_> {
             let request = forward::Request::Renew(lease);
             return self.pass_on(node, question.conn, Some(question.id), request);
         }
-        self.cluster.step(node, Input::Renew(vec![(lease, question)]));
+        let renewals = vec![(lease, Question::Read(question))];
+        self.submit(node, Submission { renewals, ..Submission::default() });
     }
 
     /// A client reads, which keeps its session alive.
@@ -187,11 +190,6 @@ impl Server<'_> {
             self.propose(question.conn, &command, None, None);
         }
         self.read(node, question);
-    }
-
-    pub(crate) fn read(&mut self, node: NodeId, question: ConnectionRead) {
-        let may_use_lease = self.cluster.plan.knobs.lease_reads;
-        self.cluster.step(node, Input::Read { questions: vec![question], may_use_lease });
     }
 
     /// Checks the members' versions and the client's rights. Returns the write to propose, if any.

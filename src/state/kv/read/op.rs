@@ -28,13 +28,6 @@ pub enum ReadOp {
 }
 
 impl ReadOp {
-    /// A read of no key. Its result has only the revision and index, so it shows when a node has
-    /// caught up.
-    #[must_use]
-    pub fn catch_up() -> Self {
-        Self::Get(Get::default())
-    }
-
     /// The key, if this reads a single key.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {

@@ -122,7 +122,7 @@ fn a_copy_serves_reads_once_it_has_all_keys_and_writes_once_it_is_finished() {
     assert!(is_copying(
         &replica.state.get(&Get { key: bytes("a"), ..Get::default() }).unwrap_err()
     ));
-    assert!(replica.state.read(&crate::kv::ReadOp::catch_up()).is_ok());
+    assert!(replica.state.get(&Get::default()).is_ok());
     replica.write_all([changes(10, 11, &[]), step(CopyStep::Keys(vec![version("late", 9, 0)]))]);
     (0..3).for_each(|_| replica.advance(200));
     let all = [version("a", 9, 7), version("b", 10, 0), version("c", 9, 7)];

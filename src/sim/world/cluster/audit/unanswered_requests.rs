@@ -14,7 +14,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use crate::coverage::Sometimes;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::process::{ConnectionRead, Input, Reply};
+use crate::world::cluster::process::{Input, Question, Reply};
 
 /// How long a leader may gather renewals, or writes that it must look up.
 const GATHERING_US: u64 = 20_000;
@@ -83,10 +83,12 @@ impl Waits {
                 }
             }
             Input::Read { questions, .. } => {
-                questions.iter().map(|it| Request::Read(it.conn, it.id)).for_each(begin);
+                let names = questions.iter().filter_map(Question::name);
+                names.map(|(conn, id)| Request::Read(conn, id)).for_each(begin);
             }
             Input::Renew(all) => {
-                all.iter().map(|(_, it)| Request::Renewal(it.conn, it.id)).for_each(begin);
+                let names = all.iter().filter_map(|(_, it)| it.name());
+                names.map(|(conn, id)| Request::Renewal(conn, id)).for_each(begin);
             }
             Input::Operate(_, reply) => Request::of(reply).into_iter().for_each(begin),
             _ => {}
@@ -186,14 +188,10 @@ impl Cluster {
     }
 
     /// Notes the answer to a read or a renewal.
-    pub(crate) fn note_answer(
-        &mut self,
-        node: NodeId,
-        to: &ConnectionRead,
-        refusal: Option<&Failure>,
-    ) {
+    pub(crate) fn note_answer(&mut self, node: NodeId, to: &Question, refusal: Option<&Failure>) {
         let Some(process) = &mut self.machine_mut(node).process else { return };
-        let kinds = [Request::Read(to.conn, to.id), Request::Renewal(to.conn, to.id)];
+        let Some((conn, id)) = to.name() else { return };
+        let kinds = [Request::Read(conn, id), Request::Renewal(conn, id)];
         let arrived = kinds.into_iter().find_map(|request| process.waits.end(request));
         self.judge_answer(node, arrived, refusal);
     }

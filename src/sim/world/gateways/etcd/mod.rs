@@ -1,5 +1,5 @@
 //! The clients of etcd's API at one node. Their requests go through the real translation, whose
-//! reads and writes go through the node's forwarder.
+//! reads go to the node's dispatcher, and whose writes go to its forwarder.
 //!
 //! | File | Job |
 //! |---|---|
@@ -16,13 +16,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use quorate_core::forward::{Call, Forwarder};
-use quorate_core::gateway::{ReadRoute, Way};
+use quorate_core::gateway::{Submission, Way};
 use quorate_etcd::{Error, Store};
 use quorate_protocol::wire::client::{Limits, OpResult, Success};
 use quorate_state::kv::{ReadOp, StateMachine, WriteOp};
 
 use super::{Checked, Scene, Waiter, violated};
-use crate::world::cluster::process::Process;
+use crate::world::cluster::process::{ConnectionRead, ETCD, Process, Question};
 
 pub(super) use timeline::Timeline;
 
@@ -58,7 +58,7 @@ impl EtcdApi {
         self.calls.insert(number, Running { call: request.send(Rc::clone(&port)), port });
     }
 
-    /// Takes the forwarder's answer.
+    /// Takes the answer to a call's read or write.
     pub(super) fn answered(&mut self, number: u64, result: OpResult) {
         self.calls[&number].port.answer(result);
     }
@@ -88,10 +88,13 @@ impl EtcdApi {
                 ended.push(number);
             }
             match port.asked.take() {
-                Some(Call::Read(op)) if route(&op) == ReadRoute::Here => {
-                    port.answer(process.state.read(&op));
+                Some(Step::Read(op)) => {
+                    let route = route(&op);
+                    let read = Question::Read(ConnectionRead { conn: ETCD, id: number, op });
+                    let questions = vec![(route, read)];
+                    process.dispatcher.submit(Submission { questions, ..Submission::default() });
                 }
-                Some(call) => forwarder.submit(scene.now, call, Waiter::Etcd(number)),
+                Some(Step::Call(call)) => forwarder.submit(scene.now, call, Waiter::Etcd(number)),
                 None => {}
             }
         }
@@ -107,10 +110,16 @@ impl EtcdApi {
     }
 }
 
+/// What a call asks of its node.
+enum Step {
+    Read(ReadOp),
+    Call(Call),
+}
+
 /// The store of one call. It holds each read or write until the [`EtcdApi`] has its result.
 #[derive(Default)]
 struct Port {
-    asked: RefCell<Option<Call>>,
+    asked: RefCell<Option<Step>>,
     result: RefCell<Option<OpResult>>,
     wants_state: Cell<bool>,
     state: RefCell<Option<StateMachine>>,
@@ -118,8 +127,8 @@ struct Port {
 }
 
 impl Port {
-    fn ask(&self, call: Call) -> impl Future<Output = Result<OpResult, Error>> {
-        assert!(self.asked.replace(Some(call)).is_none(), "a call asks one thing at a time");
+    fn ask(&self, step: Step) -> impl Future<Output = Result<OpResult, Error>> {
+        assert!(self.asked.replace(Some(step)).is_none(), "a call asks one thing at a time");
         poll_fn(|_| self.result.take().map_or(Poll::Pending, |result| Poll::Ready(Ok(result))))
     }
 
@@ -149,19 +158,19 @@ impl Store for Port {
     }
 
     fn read(&self, op: ReadOp) -> impl Future<Output = Result<OpResult, Error>> {
-        self.ask(Call::Read(op))
+        self.ask(Step::Read(op))
     }
 
     fn state(&self) -> impl Future<Output = Result<StateMachine, Error>> {
         self.wants_state.set(true);
         async {
-            self.read(ReadOp::catch_up()).await??;
+            self.ask(Step::Call(Call::Confirm)).await??;
             self.wants_state.set(false);
             Ok(self.state.take().expect("the state comes with the result"))
         }
     }
 
     fn write(&self, op: WriteOp) -> impl Future<Output = Result<OpResult, Error>> {
-        self.ask(Call::Write { token: None, op })
+        self.ask(Step::Call(Call::Write { token: None, op }))
     }
 }

@@ -6,31 +6,34 @@
 use std::time::Duration;
 
 /// How long a call waits for others if no answer arrives first.
-pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(1);
+pub const LONGEST_WAIT: Duration = Duration::from_millis(1);
 /// With fewer calls in flight, the node has time to spare and no call waits.
 const BUSY: usize = 8;
 
 /// Counts the unanswered calls.
-#[derive(Default)]
-pub(crate) struct Batching {
+#[derive(Debug, Default)]
+pub struct Batching {
     /// The calls that arrived since the last drain.
     new: usize,
     in_flight: usize,
 }
 
 impl Batching {
-    pub(crate) fn arrived(&mut self, calls: usize) {
+    /// Counts new calls.
+    pub fn arrived(&mut self, calls: usize) {
         self.new += calls;
     }
 
-    pub(crate) fn drained(&mut self, finished: usize) {
+    /// The new calls have been sent, and this many were answered since the last drain.
+    pub fn drained(&mut self, finished: usize) {
         self.in_flight += std::mem::take(&mut self.new);
         self.in_flight -= finished;
     }
 
     /// Whether the new calls should wait for more. Once they are as many as the calls in flight,
     /// they are sent at once, to keep the disks busy.
-    pub(crate) fn should_wait(&self) -> bool {
+    #[must_use]
+    pub fn should_wait(&self) -> bool {
         self.in_flight >= BUSY && self.new < self.in_flight
     }
 }
