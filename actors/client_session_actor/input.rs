@@ -1,20 +1,15 @@
-//! Keeps what has arrived from a client until it is decoded.
+//! Charges what has arrived from a client until it is decoded, and decides whether more may arrive.
 
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
-
-use bytes::Bytes;
-use quorate_protocol::wire::client::{Decoded, Limits, Malformed, Requests};
 
 use super::socket::ReadGate;
 use crate::shared::budget::{Account, Charge, Purpose};
 
-/// The frames of one connection, and the gate that lets more of them in.
+/// The memory of one connection's frames, and the gate that lets more of them in.
 pub(super) struct Input {
     gate: ReadGate,
-    frames: VecDeque<Requests>,
-    /// The memory of those frames. A request that waits shares it, because it points into them.
+    /// A request that waits shares it, because it points into the frames.
     charge: Rc<Charge>,
     /// Whether a message has begun to arrive.
     is_arriving: bool,
@@ -23,7 +18,7 @@ pub(super) struct Input {
 impl Input {
     pub(super) fn new(gate: ReadGate, account: &Arc<Account>) -> Self {
         let charge = Rc::new(account.charge(Purpose::Requests, 0));
-        Self { gate, frames: VecDeque::new(), charge, is_arriving: false }
+        Self { gate, charge, is_arriving: false }
     }
 
     pub(super) fn part_arrived(&mut self) {
@@ -34,27 +29,9 @@ impl Input {
         self.is_arriving
     }
 
-    pub(super) fn add(&mut self, frame: &Bytes, limits: &Limits) {
+    pub(super) fn add(&mut self, bytes: usize) {
         self.is_arriving = false;
-        self.charge.add(frame.len());
-        self.frames.push_back(Requests::new(frame, limits));
-    }
-
-    pub(super) fn decode_next(&mut self) -> Option<Result<Decoded, Malformed>> {
-        loop {
-            if let Some(next) = self.frames.front_mut()?.next() {
-                return Some(next);
-            }
-            self.frames.pop_front();
-        }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.frames.is_empty()
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.frames.clear();
+        self.charge.add(bytes);
     }
 
     /// Keeps the frames charged for as long as the result lives.
@@ -62,11 +39,8 @@ impl Input {
         Rc::clone(&self.charge)
     }
 
-    /// Once all frames are decoded, ends their charge, or leaves it to the requests that wait.
-    pub(super) fn release_if_decoded(&mut self, account: &Arc<Account>) {
-        if !self.frames.is_empty() {
-            return;
-        }
+    /// Call it once all frames are decoded. Ends their charge, or leaves it to the requests that wait.
+    pub(super) fn release(&mut self, account: &Arc<Account>) {
         if Rc::strong_count(&self.charge) == 1 {
             self.charge.set(0);
         } else {

@@ -1,21 +1,13 @@
-//! ClientSessionActor serves one client connection. It decodes requests, hands them to the gateway
-//! in batches, and packs the answers into as few messages as possible.
-//!
-//! At most `window` requests may be unanswered, and the answers that wait for the socket may keep at
-//! most `reply_bytes` alive. At either limit, or if the connection has no room, the actor stops
-//! decoding, and the socket is not read. Answers still leave, so the connection regains its room.
+//! ClientSessionActor serves one client connection. It runs a [`Connection`], which makes the
+//! decisions, and moves that connection's frames, requests and answers.
 //!
 //! | part | what it holds |
 //! |---|---|
 //! | `socket` | the tasks that read and write, and `unsent_bytes` between them and the web server |
-//! | `input` | the frames that are not decoded yet |
-//! | `waiting` | the decoded requests that have no room yet |
-//! | `unanswered`, `large_answers` | the requests that have started, and the memory of their answers |
+//! | `input` | the memory of the frames that are not decoded yet |
+//! | `host` | what the connection may ask: the gateway, the accounts and the socket |
+//! | `large_answers` | the memory of the answers that are being made |
 //! | `output` | the answers and events that are not sent yet |
-//! | `rights_check`, `ending` | what may no longer be shown, and why the connection closes |
-//!
-//! This file moves requests and answers between those parts. `hello` starts the first request, and
-//! `requests` starts all others.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -23,45 +15,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use quorate_core::connection::{Connection, POLICY_VIOLATION};
 use quorate_core::gateway::Way;
 use quorate_core::tunnel::SignsOfLife;
-use quorate_protocol::types::{Moment, SessionId};
-use quorate_protocol::wire::client::{Decoded, Failure, Malformed, Mode, OpResult};
+use quorate_protocol::types::SessionId;
+use quorate_protocol::wire::client::{Mode, OpResult};
 use tokio::sync::mpsc;
 
 use crate::gateway::auth::caller::Caller;
 use crate::gateway::auth::origin::Origin;
 use crate::gateway::{Batch, Client, Gateway, Watches};
-use crate::messages::reply::{Connection, Reply};
 use crate::messages::{
-    Answered, Close, Drain, Frame, HelloAnswer, HelloAnswered, Noticed, PartArrived, ReadLoaded,
-    SocketClosed, Unbound, WatchEnd, Written,
+    Answered, Close, Drain, Frame, HelloAnswered, Noticed, PartArrived, ReadLoaded, SocketClosed,
+    Unbind, Unbound, WatchEnd, Written, reply,
 };
 use crate::monitoring::metrics::{Metrics, Timers};
 use crate::runtime::supervisor;
-use crate::shared::budget::{Account, ROOM_INTERVAL};
+use crate::shared::budget::{Account, ConnectionSlot, ROOM_INTERVAL};
 
-mod ending;
-mod hello;
+mod host;
 mod input;
 mod large_answers;
 mod output;
-mod requests;
-mod rights_check;
 pub mod socket;
-mod unanswered;
 pub mod unsent_bytes;
-mod waiting;
 
-use ending::Ending;
-use hello::{Greeting, HelloState};
+use host::{Host, Kept};
 use input::Input;
 use large_answers::LargeAnswers;
 use output::{AHEAD_BYTES, Output};
-use rights_check::RightsCheck;
 use socket::{Outgoing, ReadGate};
-use unanswered::Unanswered;
-use waiting::Waiting;
 
 /// How often a silent client is pinged.
 const PING_EVERY: Duration = Duration::from_secs(15);
@@ -73,38 +56,29 @@ const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 /// The actor of one connection.
 pub struct ClientSessionActor {
-    connection: u64,
-    gateway: Arc<Gateway>,
+    connection: Connection<Kept>,
     client: Rc<Client>,
+    parts: Parts,
+}
+
+/// What the actor holds on behalf of its connection.
+struct Parts {
+    /// The connection's number on this node.
+    number: u64,
     account: Arc<Account>,
-    phase: Phase,
-    hello: HelloState,
+    /// The connection's slot in its token's share.
+    slot: Option<ConnectionSlot>,
+    /// Whether TunnelActor may know of the connection.
+    has_asked_tunnel: bool,
     input: Input,
-    waiting: Waiting,
-    unanswered: Unanswered,
+    /// The return address that the requests share.
+    replies_to: Option<Arc<reply::Connection>>,
     timers: Timers,
     large_answers: LargeAnswers,
     output: Output,
     /// Present once the client has asked for a watch.
     watches: Option<Watches>,
-    rights: RightsCheck,
-    /// When the session was last kept alive through the log; at first, when the websocket opened.
-    kept_alive: Moment,
-    ending: Ending,
     scheduled: Scheduled,
-}
-
-/// The phase of a connection's life.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// No `hello` yet.
-    New,
-    /// `hello` is being answered.
-    Greeting(Greeting),
-    /// `hello` has succeeded, with a session or without one.
-    Open(Option<SessionId>),
-    /// `bye` is being answered, or the socket is to be closed.
-    Leaving,
 }
 
 /// What the actor has scheduled for itself, so that each runs only once at a time.
@@ -121,222 +95,126 @@ impl ClientSessionActor {
         connection: u64,
         from: Option<SocketAddr>,
         origin: Origin,
-        gateway: Arc<Gateway>,
+        gateway: &Arc<Gateway>,
         gate: ReadGate,
         outgoing: mpsc::UnboundedSender<Outgoing>,
     ) -> Self {
         let meter = gateway.client_stats.meter(from);
         let host = from.map(|from| from.ip());
         let caller = Caller::with_token(None).coming_from(origin);
-        let client = Client::new(&gateway, Way::Native, caller, host).metered(meter.clone());
+        let client = Client::new(gateway, Way::Native, caller, host).metered(meter.clone());
         let account = client.account();
-        Self {
-            connection,
-            client: Rc::new(client),
-            phase: Phase::New,
-            hello: HelloState::default(),
+        let parts = Parts {
+            number: connection,
+            slot: None,
+            has_asked_tunnel: false,
             input: Input::new(gate, &account),
-            waiting: Waiting::default(),
-            unanswered: Unanswered::default(),
+            replies_to: None,
             timers: Timers::new(&gateway.metrics.requests, meter),
             large_answers: LargeAnswers::default(),
             output: Output::new(outgoing, &account),
             account,
             watches: None,
-            rights: RightsCheck::default(),
-            kept_alive: gateway.node_status.clock.now(),
-            ending: Ending::default(),
             scheduled: Scheduled::default(),
-            gateway,
-        }
+        };
+        let connection = Connection::new(gateway.node_status.clock.now());
+        Self { connection, client: Rc::new(client), parts }
     }
 
-    /// Decodes and hands over as many requests as the limits allow.
-    fn take_requests(&mut self, ctx: &mut Context<Self>) {
-        let client = Rc::clone(&self.client);
-        let mut batch = Batch::of(&client);
-        self.resume(&mut batch, ctx);
-        while !self.is_full()
-            && !self.ending.is_closing()
-            && matches!(self.phase, Phase::New | Phase::Open(_))
-            && let Some(next) = self.input.decode_next()
-        {
-            match next {
-                Ok(Decoded::Request(request)) => self.route(request, &mut batch, ctx),
-                Ok(Decoded::Refused { id, failure }) => self.answer(id, Err(failure), ctx),
-                Err(Malformed { close_code, reason }) => self.end(close_code, reason),
-            }
-            // `hello` brings a new client, which needs a batch of its own.
-            if !Rc::ptr_eq(&client, &self.client) {
-                batch.send();
-                return self.take_requests(ctx);
-            }
+    fn split<'a>(&'a mut self, ctx: &'a mut Context<Self>) -> (&'a mut Connection<Kept>, Host<'a>) {
+        let Self { connection, client, parts } = self;
+        let client = &*client;
+        (connection, Host { client, parts, ctx, batch: Batch::of(client), held: None })
+    }
+
+    /// Lets `report` tell the connection what has happened, and then takes its requests.
+    fn step(
+        &mut self,
+        ctx: &mut Context<Self>,
+        report: impl FnOnce(&mut Connection<Kept>, &mut Host<'_>),
+    ) {
+        let (connection, mut host) = self.split(ctx);
+        report(connection, &mut host);
+        connection.take_requests(&mut host);
+        std::mem::replace(&mut host.batch, Batch::of(host.client)).send();
+        if !connection.has_frames() {
+            host.parts.input.release(&host.parts.account);
         }
-        batch.send();
+        host.parts.input.set_reading(connection.wants_frames(&host));
+        drop(host);
         self.await_room(ctx);
         self.close_if_stuck(ctx);
         self.show_life(ctx);
-        if self.input.is_empty()
-            && let Some(failure) = self.recheck_rights()
-        {
-            self.end_for(WatchEnd::Rights, 1008, &failure.message);
-        }
-        self.input.release_if_decoded(&self.account);
-        self.input.set_reading(self.input.is_empty() && !self.is_full());
-        self.close_when_answered(ctx);
     }
 
-    /// Whether no request may be read.
-    fn is_full(&self) -> bool {
-        let window = self.gateway.limits.window;
-        self.is_busy() || self.waiting.is_at_limit(self.unanswered.count(), window, &self.account)
-    }
-
-    /// Whether no request may start.
-    fn is_busy(&self) -> bool {
-        let window = self.gateway.limits.window;
-        let reply_bytes = self.gateway.settings.queues.reply_bytes as u64;
-        let is_in_tunnel = self.client.tunnel().is_some() && !self.unanswered.is_empty();
-        self.unanswered.is_at_limit(window)
-            || self.output.answers() as u64 >= window
-            || self.account.answer_bytes() >= self.large_answers.expected_bytes() + reply_bytes
-            || !self.account.has_room()
-            || (is_in_tunnel && self.gateway.tunnel_load.is_full())
+    fn take_requests(&mut self, ctx: &mut Context<Self>) {
+        self.step(ctx, |_, _| {});
     }
 
     /// Looks again soon if a request waits, because the room may come from other connections.
     fn await_room(&mut self, ctx: &mut Context<Self>) {
-        if !self.waiting.is_empty() && !self.scheduled.room_check {
-            self.scheduled.room_check = true;
+        if self.connection.awaits_room() && !self.parts.scheduled.room_check {
+            self.parts.scheduled.room_check = true;
             ctx.run_later(ROOM_INTERVAL, |session, ctx| {
-                session.scheduled.room_check = false;
+                session.parts.scheduled.room_check = false;
                 ctx.notify(Drain);
             });
         }
     }
 
-    /// Counts a request as unanswered, and returns the handle for its answer.
-    fn reply(&mut self, id: u64, ctx: &mut Context<Self>) -> Reply {
-        self.unanswered.reply(id, || Connection {
-            number: self.connection,
-            window: self.gateway.limits.window,
-            answers: ctx.address().recipient(),
-            takes_short_answers: false,
-        })
-    }
-
-    /// Checks the token again, and returns the error if it is no longer valid. If its rights have
-    /// shrunk, the pending reads fail, and a connection with watches ends.
-    fn recheck_rights(&mut self) -> Option<Failure> {
-        if !matches!(self.phase, Phase::Open(_)) || !self.gateway.node_status.shared.has_store() {
-            return None;
-        }
-        let narrowings = match self.client.caller() {
-            Ok(caller) => caller.narrowings(),
-            Err(failure) => return Some(failure),
-        };
-        let has_shrunk = self.rights.follow(narrowings, !self.unanswered.is_empty());
-        if has_shrunk && self.watches.is_some() {
-            self.rights.drop_later_events();
-            let reason = "the rights of this connection have been reduced: connect again";
-            self.end_for(WatchEnd::Rights, 1008, reason);
-        }
-        None
-    }
-
-    /// Reads the clock for the answers that have arrived, and notices rights that shrank while they
-    /// were awaited. `take_requests` deals with an invalid token afterwards.
-    fn prepare_for_answers(&mut self) {
-        self.timers.advance(self.gateway.node_status.clock.now());
-        self.recheck_rights();
-    }
-
-    fn shown(&self, result: OpResult) -> OpResult {
-        self.rights.shown(&self.client, result?)
-    }
-
-    fn answer(&mut self, id: u64, result: OpResult, ctx: &mut Context<Self>) {
-        self.answer_holding(id, result, None, ctx);
-    }
-
-    /// `held` is dropped when the answer has been sent.
-    fn answer_holding(
-        &mut self,
-        id: u64,
-        result: OpResult,
-        held: Option<Box<dyn Send>>,
-        ctx: &mut Context<Self>,
-    ) {
-        count(&self.gateway.metrics, &mut self.timers, id, &result);
-        self.unanswered.forget(id);
-        self.output.add_answer(&self.client, id, result, held);
-        self.large_answers.answered(id);
-        self.drain_soon(ctx);
-    }
-
-    fn drain_soon(&mut self, ctx: &mut Context<Self>) {
-        if !self.scheduled.drain {
-            self.scheduled.drain = true;
-            ctx.notify(Drain);
-        }
-    }
-
     /// Hands as many answers to the socket as may wait for a client, because it is about to close.
     fn flush(&mut self) {
-        self.flush_until(self.gateway.settings.queues.reply_bytes.max(AHEAD_BYTES));
+        self.flush_until(self.client.gateway.settings.queues.reply_bytes.max(AHEAD_BYTES));
     }
 
     /// Hands answers and events to the socket, until `most` bytes wait there.
     fn flush_until(&mut self, most: usize) {
-        let Gateway { node_status, metrics, .. } = &*self.gateway;
-        let has_session = self.phase != Phase::Open(None);
-        self.output.flush_answers(most, has_session, node_status, |id, is_ok| {
-            if let Phase::Open(session) = self.phase {
-                let session = SessionId::or_zero(session);
+        let Gateway { node_status, metrics, .. } = &*self.client.gateway;
+        let Parts { output, watches, timers, .. } = &mut self.parts;
+        let session = self.connection.session();
+        output.flush_answers(most, session != Some(None), node_status, |id, is_ok| {
+            if let Some(session) = session.map(SessionId::or_zero) {
                 log::trace!("request {session}:{id} answered, ok: {is_ok}");
             }
-            if self.ending.is_bye(id) && is_ok {
-                self.phase = Phase::Leaving;
-            }
         });
-        if let Some(watches) = &mut self.watches {
-            self.output.flush_notices(&self.client, watches, |id, result| {
-                self.unanswered.remove();
-                self.timers.advance(node_status.clock.now());
-                count(metrics, &mut self.timers, id, result);
+        if let Some(watches) = watches {
+            output.flush_notices(&self.client, watches, |id, result| {
+                self.connection.watch_answered();
+                timers.advance(node_status.clock.now());
+                count(metrics, timers, id, result);
             });
-        }
-        if self.phase == Phase::Leaving && self.ending.take_bye() {
-            self.end(1000, "bye".to_owned());
         }
     }
 
     /// Whether the client waits for the node, or is in the middle of a request.
     fn is_awaited(&self) -> bool {
-        !self.unanswered.is_empty() || self.input.is_arriving() || !self.waiting.is_empty()
+        self.connection.has_unanswered()
+            || self.connection.awaits_room()
+            || self.parts.input.is_arriving()
     }
 
     /// Starts the timer for signs of life if the client waits. An idle connection has no timer.
     fn show_life(&mut self, ctx: &mut Context<Self>) {
-        if !self.scheduled.sign_check && self.is_awaited() {
-            self.scheduled.sign_check = true;
+        if !self.parts.scheduled.sign_check && self.is_awaited() {
+            self.parts.scheduled.sign_check = true;
             ctx.run_later(SignsOfLife::CHECK_EVERY, Self::check_signs);
         }
     }
 
     /// Shows a waiting client that the node is at work, or sends it to another node.
     fn check_signs(&mut self, ctx: &mut Context<Self>) {
-        self.scheduled.sign_check = false;
-        let tunnel_bytes = self.client.tunnel().map(|_| self.gateway.tunnel_load.bytes());
-        let write_delay = self.gateway.node_status.raft().write_delay;
+        self.parts.scheduled.sign_check = false;
+        let gateway = &self.client.gateway;
+        let tunnel_bytes = self.client.tunnel().map(|_| gateway.tunnel_load.bytes());
+        let write_delay = gateway.node_status.raft().write_delay;
         if self.is_awaited() {
-            let is_due = self.output.check_signs(tunnel_bytes, write_delay);
-            if is_due && self.hello.understands_signs() {
-                self.output.send_sign();
+            let is_due = self.parts.output.check_signs(tunnel_bytes, write_delay);
+            if is_due && self.connection.understands_signs() {
+                self.parts.output.send_sign();
             }
         }
-        let state_hangs = self.gateway.node_status.raft().state_hangs();
-        if !self.unanswered.is_empty() && self.output.waits_in_vain(state_hangs) {
+        let state_hangs = gateway.node_status.raft().state_hangs();
+        if self.connection.has_unanswered() && self.parts.output.waits_in_vain(state_hangs) {
             let reason = "the node does not apply entries: connect to another one";
             return self.close(1012, reason, ctx);
         }
@@ -347,56 +225,42 @@ impl ClientSessionActor {
     /// Sends a client that needs the log away from a stuck node. It would not leave by itself,
     /// because its pings are still answered. Other connections stay, for `status` and stale reads.
     fn close_if_stuck(&mut self, ctx: &mut Context<Self>) {
-        let needs_log = match self.phase {
-            Phase::New | Phase::Leaving | Phase::Greeting(Greeting::Proves(_)) => false,
-            Phase::Open(None) => self.client.tunnel().is_some(),
-            Phase::Greeting(_) | Phase::Open(_) => true,
-        };
-        if needs_log && supervisor::refusal().is_some() {
+        if self.connection.needs_log(self.client.tunnel().is_some())
+            && supervisor::refusal().is_some()
+        {
             self.flush();
-            self.unbind();
-            self.set_watch_end(WatchEnd::Leader);
+            self.parts.unbind(&self.client);
+            self.parts.set_watch_end(WatchEnd::Leader);
             self.close(1001, "the node has a stuck thread: connect to another one", ctx);
         }
     }
 
-    /// Stops handling requests, and closes the connection once the earlier ones are answered.
-    fn end(&mut self, code: u16, reason: String) {
-        self.input.clear();
-        self.waiting.clear();
-        self.ending.close_later(code, reason);
+    fn close(&mut self, code: u16, reason: &str, ctx: &mut Context<Self>) {
+        let (connection, mut host) = self.split(ctx);
+        connection.close(&mut host, code, reason);
+    }
+}
+
+impl Parts {
+    fn drain_soon(&mut self, ctx: &mut Context<ClientSessionActor>) {
+        if !self.scheduled.drain {
+            self.scheduled.drain = true;
+            ctx.notify(Drain);
+        }
     }
 
-    /// Like [`Self::end`], for a cause that the watches report.
-    fn end_for(&mut self, why: WatchEnd, code: u16, reason: &str) {
-        self.set_watch_end(why);
-        self.end(code, reason.to_owned());
+    fn unbind(&mut self, client: &Client) {
+        client.bind(None);
+        if std::mem::take(&mut self.has_asked_tunnel) {
+            client.gateway.tunnel.do_send(Unbind(self.number));
+        }
     }
 
+    /// Sets the cause that the watches report when they end.
     fn set_watch_end(&mut self, why: WatchEnd) {
         if let Some(watches) = &mut self.watches {
             watches.end = why;
         }
-    }
-
-    fn close_when_answered(&mut self, ctx: &mut Context<Self>) {
-        if self.unanswered.is_empty()
-            && self.output.answers() == 0
-            && let Some((code, reason)) = self.ending.take_close()
-        {
-            self.close(code, &reason, ctx);
-        }
-    }
-
-    fn close(&mut self, code: u16, reason: &str, ctx: &mut Context<Self>) {
-        if code != 1000 {
-            log::debug!("client: connection {} closed: {code} {reason}", self.connection);
-        }
-        self.phase = Phase::Leaving;
-        self.input.clear();
-        self.waiting.clear();
-        self.output.close(Some(code), reason);
-        ctx.stop();
     }
 }
 
@@ -405,30 +269,31 @@ impl Actor for ClientSessionActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.run_interval(PING_EVERY, |session, ctx| {
-            session.output.send(Outgoing::Ping);
+            session.parts.output.send(Outgoing::Ping);
             session.take_requests(ctx);
         });
         ctx.run_later(SPEAK_WITHIN, |session, ctx| {
-            let access = session.gateway.state.access.get();
+            let access = session.client.gateway.state.access.get();
             let needs_token = access.is_none_or(|(access, _)| access.mode() == Mode::Require);
-            if needs_token && session.phase == Phase::New {
-                session.close(1008, "no hello with a token arrived in time", ctx);
+            if needs_token && session.connection.is_new() {
+                session.close(POLICY_VIOLATION, "no hello with a token arrived in time", ctx);
             }
         });
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        self.input.end();
-        self.unbind();
-        self.watches = None;
-        self.timers.abandon(self.gateway.node_status.clock.now());
+        self.parts.input.end();
+        self.parts.unbind(&self.client);
+        self.parts.watches = None;
+        self.parts.timers.abandon(self.client.gateway.node_status.clock.now());
     }
 }
 
 impl Handler<Frame> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Frame(frame): Frame, ctx: &mut Self::Context) {
-        self.input.add(&frame, &self.gateway.limits);
+        self.parts.input.add(frame.len());
+        self.connection.add_frame(&frame, &self.client.gateway.limits);
         self.take_requests(ctx);
     }
 }
@@ -436,51 +301,44 @@ impl Handler<Frame> for ClientSessionActor {
 impl Handler<Answered> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
-        self.prepare_for_answers();
-        for (id, outcome) in outcomes {
-            self.client.note_work(&outcome);
-            self.unanswered.remove();
-            match self.phase {
-                Phase::Greeting(greeting) if id == 0 => {
-                    let answer = outcome.result.map(|_| HelloAnswer::Done);
-                    self.greeted(greeting, answer, ctx);
-                }
-                Phase::New | Phase::Greeting(_) | Phase::Open(_) | Phase::Leaving => {
-                    self.answer(id, self.shown(outcome.result), ctx);
-                }
-            }
-        }
-        self.take_requests(ctx);
+        self.step(ctx, |connection, host| {
+            host.prepare_for_answers();
+            let client = host.client;
+            let results = outcomes.into_iter().map(|(id, outcome)| {
+                client.note_work(&outcome);
+                (id, outcome.result)
+            });
+            connection.answered(host, results);
+        });
     }
 }
 
 impl Handler<HelloAnswered> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, HelloAnswered(answer): HelloAnswered, ctx: &mut Self::Context) {
-        self.prepare_for_answers();
-        self.unanswered.remove();
-        if let Phase::Greeting(greeting) = self.phase {
-            self.greeted(greeting, answer, ctx);
-        }
-        self.take_requests(ctx);
+        self.step(ctx, |connection, host| {
+            host.prepare_for_answers();
+            connection.greeted(host, answer);
+        });
     }
 }
 
 impl Handler<ReadLoaded> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, ReadLoaded { id, result, held }: ReadLoaded, ctx: &mut Self::Context) {
-        self.prepare_for_answers();
-        self.unanswered.remove();
-        self.answer_holding(id, self.shown(result), held, ctx);
-        self.take_requests(ctx);
+        self.step(ctx, |connection, host| {
+            host.prepare_for_answers();
+            host.held = held;
+            connection.answered(host, [(id, result)]);
+        });
     }
 }
 
 impl Handler<PartArrived> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: PartArrived, ctx: &mut Self::Context) {
-        self.input.part_arrived();
-        self.output.part_arrived();
+        self.parts.input.part_arrived();
+        self.parts.output.part_arrived();
         self.show_life(ctx);
     }
 }
@@ -488,16 +346,19 @@ impl Handler<PartArrived> for ClientSessionActor {
 impl Handler<Noticed> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Noticed(notices): Noticed, ctx: &mut Self::Context) {
-        self.output.add_notices(notices);
-        if let Some(watches) = &self.watches {
+        self.parts.output.add_notices(notices);
+        if let Some(watches) = &self.parts.watches {
             watches.recount();
         }
-        let refusal = self.recheck_rights();
-        if refusal.is_some() || self.rights.drops_events() {
-            self.output.drop_events();
+        let may_send = {
+            let (connection, mut host) = self.split(ctx);
+            connection.may_send_events(&mut host)
+        };
+        if !may_send {
+            self.parts.output.drop_events();
             self.take_requests(ctx);
         }
-        self.drain_soon(ctx);
+        self.parts.drain_soon(ctx);
     }
 }
 
@@ -505,8 +366,8 @@ impl Handler<Unbound> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: Unbound, ctx: &mut Self::Context) {
         let reason = "the route to the leader has changed: connect again";
-        self.end_for(WatchEnd::Leader, 1012, reason);
-        self.close_when_answered(ctx);
+        self.parts.set_watch_end(WatchEnd::Leader);
+        self.step(ctx, |connection, _| connection.end(1012, reason.to_owned()));
         ctx.run_later(LAST_ANSWERS, |session, ctx| session.close(1012, reason, ctx));
     }
 }
@@ -514,7 +375,7 @@ impl Handler<Unbound> for ClientSessionActor {
 impl Handler<Drain> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
-        self.scheduled.drain = false;
+        self.parts.scheduled.drain = false;
         self.flush_until(AHEAD_BYTES);
         self.take_requests(ctx);
     }
@@ -523,7 +384,7 @@ impl Handler<Drain> for ClientSessionActor {
 impl Handler<Written> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Written(bytes): Written, ctx: &mut Self::Context) {
-        self.output.written(bytes);
+        self.parts.output.written(bytes);
         self.flush_until(AHEAD_BYTES);
         self.take_requests(ctx);
     }
@@ -534,12 +395,11 @@ impl Handler<SocketClosed> for ClientSessionActor {
     fn handle(&mut self, closed: SocketClosed, ctx: &mut Self::Context) {
         match closed {
             SocketClosed::Refused(code, reason) => {
-                self.end(code, reason);
-                self.close_when_answered(ctx);
+                self.step(ctx, |connection, _| connection.end(code, reason));
             }
             SocketClosed::Goodbye(code) => {
                 self.flush();
-                self.output.close(code, "");
+                self.parts.output.close(code, "");
                 ctx.stop();
             }
             SocketClosed::Gone => ctx.stop(),
@@ -551,7 +411,7 @@ impl Handler<Close> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: Close, ctx: &mut Self::Context) {
         self.flush();
-        self.set_watch_end(WatchEnd::Stopping);
+        self.parts.set_watch_end(WatchEnd::Stopping);
         self.close(1001, "the node is stopping: connect to another one", ctx);
     }
 }

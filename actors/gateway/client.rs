@@ -88,6 +88,12 @@ impl Client {
         }
     }
 
+    /// Takes the token of a websocket's `hello`, which is not checked yet.
+    pub(crate) fn present(&self, caller: Caller) {
+        self.caller.replace(caller);
+        self.doubts_token.set(false);
+    }
+
     /// Where the client comes from.
     pub fn origin(&self) -> Origin {
         self.known_caller().origin()

@@ -1,25 +1,10 @@
 //! The answers to the steps that a node takes for a client's `hello`.
 
 use actix::{Message, Recipient};
+pub use quorate_core::connection::HelloAnswer;
 use quorate_protocol::wire::client::Failure;
 
 use super::reply::dropped;
-
-/// How a step has succeeded.
-#[derive(Clone, Copy, Debug)]
-pub enum HelloAnswer {
-    /// A check has passed, or a command has taken effect.
-    Done,
-    /// The node serves the connection itself.
-    Direct,
-    /// The node relays the connection to the leader.
-    Relayed {
-        /// The tunnel's number.
-        tunnel: u64,
-    },
-    /// A request id above all that the session has executed.
-    NextId(u64),
-}
 
 /// A step of `hello` has ended.
 #[derive(Message)]

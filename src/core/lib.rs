@@ -17,6 +17,7 @@
 //! * [`wire`]: the MessagePack protocol between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
 //! * [`locator`]: which bit has flipped in a long record or value.
+//! * [`connection`]: when the requests of a client's websocket start, and what their answers may show.
 //! * [`gateway`]: whether and where a client's request is executed.
 //! * [`forward`]: how any node executes a write exactly once, through the leader.
 //! * [`tunnel`]: how a follower serves a client's connection in the leader's place.
@@ -34,6 +35,7 @@
 
 pub mod applied_watermark;
 pub mod capacity;
+pub mod connection;
 pub mod corruption_check;
 pub mod feature_levels;
 pub mod file_consistency;

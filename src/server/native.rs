@@ -163,7 +163,7 @@ pub(super) async fn upgrade(
             number,
             request.peer_addr(),
             request.origin(),
-            clients.gateway.clone(),
+            &clients.gateway,
             gate.clone(),
             outgoing,
         ))

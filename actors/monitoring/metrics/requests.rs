@@ -219,9 +219,9 @@ impl Timers {
         self.pending.push_back(Pending { id, operation, started: now, activity: None });
     }
 
-    /// Records the activity of the most recently started request.
-    pub(crate) fn describe(&mut self, activity: Activity) {
-        if let Some(last) = self.pending.back_mut() {
+    /// Records the activity of a request, unless a later one has arrived while it waited.
+    pub(crate) fn describe(&mut self, id: u64, activity: Activity) {
+        if let Some(last) = self.pending.back_mut().filter(|last| last.id == id) {
             last.activity = Some(activity);
         }
     }

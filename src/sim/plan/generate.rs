@@ -21,6 +21,12 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn of_seed(seed: u64, wish: Wish) -> Self {
+        let mut plan = Self::with_ample_room(seed, wish);
+        plan.draw_connections(&mut Chance::stream(plan.seed, "connections", 0, 0));
+        plan
+    }
+
+    fn with_ample_room(seed: u64, wish: Wish) -> Self {
         let mut plan = Self::plain(seed, wish);
         plan.draw_swarm(wish, true);
         plan.draw_bad_day(&mut Chance::stream(plan.seed, "bad day", 0, 0));
@@ -36,11 +42,17 @@ impl Plan {
         unnamed.members.names = false;
         let mut unhurried = unnamed.clone();
         unhurried.draw_swarm(wish, false);
+        let ample = Self::with_ample_room(seed, wish);
         let whole = Self::of_seed(seed, wish);
         let mut plans = Vec::new();
-        for plan in
-            [unnamed, unhurried, Self::plain(seed, wish), whole.clone().without_bad_day(), whole]
-        {
+        for plan in [
+            unnamed,
+            unhurried,
+            Self::plain(seed, wish),
+            ample.clone().without_bad_day(),
+            ample,
+            whole,
+        ] {
             if !plans.contains(&plan) {
                 plans.push(plan);
             }
@@ -252,6 +264,8 @@ fn workload(chance: &mut Chance) -> Workload {
         limited_tokens: false,
         explorer_percent: 0,
         extra_steps: 0,
+        large_percent: 0,
+        strict_connections: false,
         watchers: 0,
     }
 }

@@ -233,6 +233,13 @@ pub struct Workload {
     /// memory that a session does not count.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub extra_steps: u64,
+    /// The percentage of requests whose answers need room, which a node often lacks.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub large_percent: u64,
+    /// Whether nodes hold each connection to its window, and answer one whose token is revoked.
+    /// Otherwise they take any number of requests, and such a connection breaks before the answer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_connections: bool,
     /// The number of additional clients that only watch.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub watchers: u64,

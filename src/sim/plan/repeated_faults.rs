@@ -16,12 +16,23 @@ impl Plan {
         self
     }
 
-    /// The themes that measure time get no bad day, and neither does an upgrade.
+    /// Whether the run measures time, or is an upgrade.
+    fn is_timed(&self) -> bool {
+        self.swarm.freezes_leader
+            || !matches!(Theme::of_seed(self.seed), None | Some(Theme::Tokens | Theme::Leaders))
+    }
+
+    /// Makes requests wait at their connections.
+    pub(super) fn draw_connections(&mut self, chance: &mut Chance) {
+        if !self.is_timed() {
+            self.workload.strict_connections = chance.percent(80);
+            self.workload.large_percent = chance.pick(&[0, 0, 5, 30]);
+        }
+    }
+
     pub(super) fn draw_bad_day(&mut self, chance: &mut Chance) {
         self.swarm.repacks = chance.percent(40);
-        let is_timed =
-            !matches!(Theme::of_seed(self.seed), None | Some(Theme::Tokens | Theme::Leaders));
-        if is_timed || self.swarm.freezes_leader || !chance.percent(35) {
+        if self.is_timed() || !chance.percent(35) {
             return;
         }
         let mut at_ms = chance.between(300, 1_500);

@@ -1,8 +1,8 @@
 //! The simulated world: nodes, links, disks, clocks and clients in one thread, in virtual time.
 //!
 //! [`run`] processes a plan's events in time order and reports facts to the observer. The
-//! replica with Raft, the state machine, the write-ahead log, the client's session and both codecs
-//! are real. The world simulates mailboxes, sockets, disks and clocks.
+//! connections, the dispatcher, the replica with Raft, the state machine, the write-ahead log, the
+//! client's session and both codecs are real. The world simulates mailboxes, sockets, disks and clocks.
 //!
 //! | Part | Type | Job |
 //! |---|---|---|
@@ -160,6 +160,7 @@ impl World {
             Event::Open { conn } => cluster.server().open(conn),
             Event::Opened { conn, stands } => clients.opened(cluster, conn, stands),
             Event::ToNode { conn, frame } => clients.at_node(cluster, conn, &frame),
+            Event::Resume { conn } => cluster.server().resume(conn),
             Event::ToClient { conn, frame } => clients.at_client(cluster, conn, &frame),
             Event::Lost { conn } => clients.lost(cluster, conn),
             Event::Taken { conn, events, bytes } => cluster.server().taken(conn, events, bytes),

@@ -63,6 +63,8 @@ pub(crate) enum Event {
     Opened { conn: u64, stands: bool },
     /// Bytes reach the node.
     ToNode { conn: u64, frame: Bytes },
+    /// A connection may go on with its requests.
+    Resume { conn: u64 },
     /// Bytes reach the client.
     ToClient { conn: u64, frame: Bytes },
     /// The client notices that its connection is gone.

@@ -253,6 +253,8 @@ pub fn workload() -> Workload {
         limited_tokens: false,
         explorer_percent: 0,
         extra_steps: 0,
+        large_percent: 0,
+        strict_connections: false,
         watchers: 0,
         clients: 11,
         keys: 4,

@@ -19,7 +19,7 @@
 //!    and in `src/core/gateway/wait_queue_keys.rs` if it can create a key.
 //! 4. **Upgrades.** Give a new write the newest level in `src/state/feature_levels.rs`. Otherwise
 //!    older nodes would stop at its log entry.
-//! 5. **Node.** Route the request in `actors/client_session_actor/requests.rs`, and decide in
+//! 5. **Node.** Route the request in `src/core/connection/requests.rs`, and decide in
 //!    `actors/monitoring/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/monitoring/metrics/requests.rs`.
 //! 6. **Rust client and command line.** Extend `src/client/results.rs`, `src/client/client.rs`,

@@ -1,10 +1,11 @@
 //! The client's side of connections, including probes and the attempts that race each other to
 //! connect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::connection::Connection;
 use quorate_protocol::client::{Dial, Session};
 use quorate_protocol::types::{Moment, NodeId};
 
@@ -13,7 +14,7 @@ use crate::chance::Chance;
 use crate::world::clients::other_clusters::OtherClusters;
 use crate::world::cluster::Cluster;
 use crate::world::queue::Event;
-use crate::world::server::{Conn, ConnState};
+use crate::world::server::Conn;
 
 /// How many immediate wake-ups in a row mean that a client is in a busy loop.
 const MOST_SPINS: u64 = 10_000;
@@ -121,10 +122,10 @@ impl Clients {
             client: id,
             node: node_of(address),
             epoch: 0,
-            state: ConnState::New,
+            connection: Some(Box::new(Connection::new(Moment(cluster.now)))),
+            mailbox: VecDeque::new(),
             token: 0,
             renewing: Vec::new(),
-            kept_alive: cluster.now,
             mute: false,
             deaf: false,
             last_to_node: 0,

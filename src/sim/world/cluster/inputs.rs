@@ -124,6 +124,7 @@ impl Cluster {
         self.look_for_wellness(id);
         self.server().tend_watches(id);
         self.server().tend_relays(id);
+        self.server().look_for_room(id);
         if self.machine(id).process.as_ref().is_some_and(|process| !process.dirty) {
             self.act(id, true);
         }

@@ -1,11 +1,10 @@
 //! L5: after healing, an idle client keeps its connection and its session.
 
-use quorate_protocol::types::{NodeId, Term};
+use quorate_protocol::types::{NodeId, SessionId, Term};
 
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::World;
-use crate::world::server::ConnState;
 
 /// A client that connects at the end of the run and makes no calls.
 const NEWCOMER: u64 = 1_000_001;
@@ -66,7 +65,7 @@ impl World {
     fn settled(&self, client: u64, leader: NodeId, well: &[NodeId]) -> Option<Settled> {
         let conn = self.clients.ends.get(&client)?.conn?;
         let known = self.cluster.conns.get(&conn).filter(|known| !known.mute && !known.deaf)?;
-        let ConnState::Open(session) = known.state else { return None };
+        let session = SessionId::or_zero(known.connection.as_ref()?.session()?);
         let is_served = match session {
             0 => well.contains(&known.node),
             _ => known.node == leader && self.has_session(leader, session),

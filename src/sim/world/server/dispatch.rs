@@ -95,13 +95,13 @@ impl Server<'_> {
                 self.cluster.observer.tell(self.cluster.now, &Fact::Served { node, index });
             }
             Question::Read(ConnectionRead { conn, id, .. }) if conn != ETCD => {
-                if self.is_turned_out(conn, node) {
-                    return;
+                if self.breaks_when_revoked(conn) {
+                    return self.break_connection(conn);
                 }
                 if !self.cluster.machine(node).leads() {
                     self.cluster.observer.sometimes(Sometimes::FollowerRead);
                 }
-                self.answer_restricted(conn, id, result);
+                self.finish_read(node, conn, id, result);
             }
             _ => self.hand_back(node, question, Outcome::at(index, result)),
         }
@@ -123,7 +123,7 @@ impl Server<'_> {
             (Question::Read(ConnectionRead { conn: ETCD, id, .. }), Some(mailbox)) => {
                 mailbox.reads.push((*id, outcome));
             }
-            (Question::Read(read), _) => self.answer(read.conn, read.id, &outcome.result),
+            (Question::Read(read), _) => self.answer(read.conn, read.id, outcome.result),
         }
     }
 }

@@ -1,24 +1,30 @@
-//! The node's side of clients' connections: `hello`, sessions and answers. This stands in for
-//! `ClientSessionActor` and its socket.
+//! The node's side of clients' connections. The real [`Connection`] and `Dispatcher` decide, and this
+//! module takes the place of their actors, mailboxes and sockets.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `host.rs` | what a connection asks of its node, and a node that lacks room |
+//! | `requests.rs` | tokens, admission and renewals |
+//! | `dispatch.rs` | the dispatcher's effects, and the answers from the state |
+//! | `tunnels.rs`, `watches.rs` | the links to the leader; the delivery of events |
 
-use std::time::Duration;
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use quorate_core::connection::{Connection, HelloAnswer};
 use quorate_core::replica::Outcome;
-use quorate_protocol::types::{Index, NodeId, SessionId};
-use quorate_protocol::wire::client::{ErrorCode, Hello, OpResult, Success, Welcome};
-use quorate_state::kv::{Command, drawn, session_lifetime_ms};
+use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Requests};
 
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::world::clients::other_clusters::reply;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::Reply;
-use crate::world::ending::PROBE;
 use crate::world::queue::Event;
 
 mod dispatch;
+mod host;
 mod requests;
 pub(crate) mod tunnels;
 mod watches;
@@ -30,15 +36,14 @@ pub(crate) struct Server<'a> {
 
 pub(crate) const CLUSTER: &str = "simulated";
 
-/// The state of a connection at the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ConnState {
-    /// No `hello` yet.
-    New,
-    /// `hello` is being answered. Holds the session id, or 0 if the entry's index will be the id.
-    Greeting(u64),
-    /// In a session.
-    Open(u64),
+/// What reaches a connection at its node.
+pub(crate) enum Message {
+    Frame(Bytes),
+    Answered(u64, OpResult),
+    HelloAnswered(Result<HelloAnswer, Failure>),
+    WatchAnswered,
+    /// Time has passed, so there may be room.
+    Tick,
 }
 
 /// One connection.
@@ -47,13 +52,14 @@ pub(crate) struct Conn {
     pub(crate) node: NodeId,
     /// The epoch of the node's process that accepted the connection.
     pub(crate) epoch: u64,
-    pub(crate) state: ConnState,
+    /// `None` while it handles a message.
+    pub(crate) connection: Option<Box<Connection<()>>>,
+    /// The messages that have arrived meanwhile.
+    pub(crate) mailbox: VecDeque<Message>,
     /// The token that the client presented; 0 for none.
     pub(crate) token: u64,
     /// The request ids of renewals that are waiting for a read of the lease's keys.
     pub(crate) renewing: Vec<u64>,
-    /// When the session was last kept alive through the log.
-    pub(crate) kept_alive: u64,
     /// Whether frames to the node are dropped.
     pub(crate) mute: bool,
     /// Whether frames to the client are dropped.
@@ -64,90 +70,71 @@ pub(crate) struct Conn {
 }
 
 impl Server<'_> {
-    pub(crate) fn greet(&mut self, conn: u64, node: NodeId, hello: &Hello) {
-        let client = self.cluster.conns.get(&conn).map_or(0, |known| known.client);
-        match self.token_of(node, client) {
-            Ok(token) => self.cluster.conns.entry(conn).and_modify(|known| known.token = token),
-            Err(failure) => return self.answer(conn, 0, &Err(failure)),
-        };
-        self.bind(conn, node, hello.session, hello.relay);
+    /// Bytes have reached the node.
+    pub(crate) fn hand_to_node(&mut self, conn: u64, frame: &Bytes) {
+        let Some(known) = self.cluster.conns.get(&conn).filter(|known| !known.mute) else { return };
+        let node = known.node;
+        let epoch = known.epoch;
+        if self.cluster.requeue_if_paused(node, || Event::ToNode { conn, frame: frame.clone() }) {
+            return;
+        }
+        if self.cluster.machine(node).epoch != epoch || !self.cluster.machine(node).is_up() {
+            return;
+        }
+        let requests = Requests::new(frame, &self.cluster.limits());
+        if !self.breaks_when_revoked(conn) {
+            return self.deliver(conn, Message::Frame(frame.clone()));
+        }
+        requests.for_each(|_| self.break_connection(conn));
     }
 
-    /// Opens or resumes the session.
-    pub(crate) fn enter(&mut self, conn: u64, node: NodeId, session: Option<u64>) {
-        if session == Some(0) {
-            return self.greet_without_session(conn, node);
-        }
-        let knobs = &self.cluster.plan.knobs;
-        let interval = Duration::from_millis(knobs.clock_interval_ms);
-        let (command, session) = match session {
-            None | Some(0) => {
-                let number =
-                    drawn(Chance::stream(self.cluster.plan.seed, "session", conn, 0).draw());
-                // The probe gets one extra session, because the other clients may hold all the rest
-                // for ever.
-                let is_probe =
-                    self.cluster.conns.get(&conn).is_some_and(|known| known.client == PROBE);
-                let command = Command::OpenSession {
-                    ttl_ms: session_lifetime_ms(knobs.session_ttl_ms, interval),
-                    window: knobs.window,
-                    max_sessions: knobs.max_sessions + u64::from(is_probe),
-                    number,
-                };
-                (command, number)
+    /// Hands a message to a connection. One that a connection causes itself waits for its turn.
+    pub(crate) fn deliver(&mut self, conn: u64, message: Message) {
+        let Some(known) = self.cluster.conns.get_mut(&conn) else { return };
+        known.mailbox.push_back(message);
+        let node = known.node;
+        let Some(mut connection) = known.connection.take() else { return };
+        let limits = self.cluster.limits();
+        let workload = &self.cluster.plan.workload;
+        let may_wait = workload.strict_connections || workload.large_percent > 0;
+        while let Some(message) =
+            self.cluster.conns.get_mut(&conn).and_then(|it| it.mailbox.pop_front())
+        {
+            let host = &mut host::Host { server: self.cluster.server(), conn, node };
+            // Answers come from the middle of a drain or an apply, which takes no new input.
+            let is_answer = !matches!(message, Message::Frame(_) | Message::Tick);
+            match message {
+                Message::Frame(frame) => connection.add_frame(&frame, &limits),
+                Message::Answered(id, result) => connection.answered(host, [(id, result)]),
+                Message::HelloAnswered(answer) => connection.greeted(host, answer),
+                Message::WatchAnswered => connection.watch_answered(),
+                Message::Tick => {}
             }
-            Some(session) => (Command::KeepAlive { session }, session),
-        };
-        if let Some(known) = self.cluster.conns.get_mut(&conn) {
-            known.state = ConnState::Greeting(session);
+            if is_answer && may_wait && (connection.has_frames() || connection.awaits_room()) {
+                self.cluster.queue.push(self.cluster.now, Event::Resume { conn });
+            } else {
+                connection.take_requests(host);
+            }
         }
-        self.propose(conn, &command, Some(0), None);
+        self.cluster.conns.entry(conn).and_modify(|known| known.connection = Some(connection));
     }
 
-    /// Answers a sessionless `hello`. Any node can do this at once.
-    fn greet_without_session(&mut self, conn: u64, node: NodeId) {
-        if let Some(known) = self.cluster.conns.get_mut(&conn) {
-            known.state = ConnState::Open(0);
+    /// Lets a connection start the requests that it has held back.
+    pub(crate) fn resume(&mut self, conn: u64) {
+        let Some(&Conn { node, epoch, .. }) = self.cluster.conns.get(&conn) else { return };
+        if self.cluster.runs(node, epoch, || Event::Resume { conn }) {
+            self.deliver(conn, Message::Tick);
         }
-        let welcome = self.cluster.welcome(0, node);
-        self.answer(conn, 0, &Ok(Success::Hello(welcome)));
     }
 
-    pub(crate) fn greeted(
-        &mut self,
-        conn: u64,
-        node: NodeId,
-        session: u64,
-        result: OpResult,
-    ) -> OpResult {
-        let state = self.cluster.machine(node).process.as_ref().map(|process| &process.state);
-        // The session may have expired right after its keep-alive.
-        let recalls = |_| {
-            state
-                .zip(SessionId::new(session))
-                .map_or(Ok(0), |(state, session)| state.next_id(session))
-        };
-        let next_id = result.and_then(recalls);
-        let now = self.cluster.now;
-        if let Some(known) = self.cluster.conns.get_mut(&conn) {
-            let open = next_id.is_ok();
-            known.state = if open { ConnState::Open(session) } else { ConnState::New };
-            known.kept_alive = now;
+    /// Wakes the connections of a node whose requests wait for room.
+    pub(crate) fn look_for_room(&mut self, node: NodeId) {
+        let waiting = self.cluster.conns.iter().filter(|(_, known)| {
+            known.node == node && known.connection.as_ref().is_some_and(|it| it.awaits_room())
+        });
+        for conn in waiting.map(|(conn, _)| *conn).collect::<Vec<u64>>() {
+            self.resume(conn);
         }
-        Ok(Success::Hello(Welcome { next_id: next_id?, ..self.cluster.welcome(session, node) }))
-    }
-
-    /// Reads and pings keep a session alive. Returns a keep-alive command if one is due.
-    pub(crate) fn keep_alive(&mut self, conn: u64, session: u64) -> Option<Command> {
-        let quarter = self.cluster.limits().keep_alive_interval();
-        let now = self.cluster.now;
-        let known = self.cluster.conns.get_mut(&conn)?;
-        let quarter = u64::try_from(quarter.as_micros()).unwrap_or(u64::MAX);
-        if now - known.kept_alive < quarter {
-            return None;
-        }
-        known.kept_alive = now;
-        Some(Command::KeepAlive { session })
     }
 
     /// Sends a frame from a node to a client.
@@ -182,7 +169,7 @@ impl Server<'_> {
         match *reply {
             Reply::Client { conn: (conn, _), id, .. } => {
                 if !self.send_back(conn, id, index, &result) {
-                    self.answer_entry(node, conn, id, result);
+                    self.deliver(conn, Message::Answered(id, result));
                 }
             }
             Reply::Forwarded(sender) => {
@@ -205,33 +192,24 @@ impl Server<'_> {
         }
     }
 
-    /// Answers a request that needed a log entry.
-    pub(crate) fn answer_entry(&mut self, node: NodeId, conn: u64, id: u64, result: OpResult) {
-        let state = self.cluster.conns.get(&conn).map(|known| known.state);
-        let result = match state {
-            Some(ConnState::Greeting(session)) if id == 0 => {
-                self.greeted(conn, node, session, result)
-            }
-            Some(ConnState::New | ConnState::Greeting(_) | ConnState::Open(_)) | None => result,
-        };
-        self.answer(conn, id, &result);
+    /// The error that sends a client to the leader.
+    pub(crate) fn not_leader(&self, node: NodeId) -> Failure {
+        self.cluster.shared(node).expect("a node that takes a request runs").not_leader(|| None)
     }
 
-    /// Sends a client to the leader.
-    pub(crate) fn redirect(&mut self, node: NodeId, conn: u64, id: u64) {
-        let Some(process) = &self.cluster.machine(node).process else { return };
-        let failure = process.shared.not_leader(|| None);
-        self.answer(conn, id, &Err(failure));
-    }
-
-    pub(crate) fn answer(&mut self, conn: u64, id: u64, result: &OpResult) {
-        if self.send_back(conn, id, Index(0), result) {
-            return;
+    /// Gives the result of a read or a renewal to its connection, which may be at a follower.
+    pub(crate) fn answer(&mut self, conn: u64, id: u64, result: OpResult) {
+        if !self.send_back(conn, id, Index(0), &result) {
+            self.deliver(conn, Message::Answered(id, result));
         }
+    }
+
+    /// Sends an answer to the client.
+    fn send_answer(&mut self, conn: u64, id: u64, result: &OpResult) {
         if result.as_ref().is_err_and(|failure| failure.code == ErrorCode::NotLeader) {
             self.cluster.observer.sometimes(Sometimes::SentToLeader);
         }
-        self.count_answer(conn);
+        self.note_sign(conn);
         let listed = if id == 0 { self.cluster.plan.machines() } else { 0 };
         let members: Vec<String> = (1..=listed).map(|node| format!("n{node}")).collect();
         let store = self.cluster.conns.get(&conn).map(|known| self.cluster.store_of(known.node));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::connection::HelloAnswer;
 use quorate_core::forward::{Finished, Forwarded, Route, TIMEOUT, recall_missed};
 use quorate_core::replica::Outcome;
 use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
@@ -16,7 +17,7 @@ use quorate_protocol::wire::client::{OpResult, Relay, Success};
 use quorate_raft::Input;
 use quorate_state::kv::ReadOp;
 
-use super::Server;
+use super::{Message, Server};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::cluster::audit::unanswered_requests::Request::Relayed;
@@ -39,10 +40,9 @@ pub(crate) struct Relays {
 
 struct Guest {
     wish: Relay,
-    /// While `hello` waits: since when, and the session that it asks for.
-    waits: Option<(Moment, Option<u64>)>,
+    /// While `hello` waits: since when.
+    waits: Option<Moment>,
     tunnel: Option<u64>,
-    unanswered: u64,
     signs: SignsOfLife,
 }
 
@@ -105,39 +105,24 @@ impl Server<'_> {
         self.guest(conn).is_some_and(|guest| guest.tunnel.is_some())
     }
 
-    pub(crate) fn count_request(&mut self, conn: u64) {
+    /// An answer shows the client that its node lives.
+    pub(super) fn note_sign(&mut self, conn: u64) {
         if let Some(guest) = self.guest(conn) {
-            guest.unanswered += 1;
-        }
-    }
-
-    pub(crate) fn count_answer(&mut self, conn: u64) {
-        if let Some(guest) = self.guest(conn) {
-            guest.unanswered = guest.unanswered.saturating_sub(1);
             guest.signs.answered();
         }
     }
 
-    /// Continues an authenticated `hello`.
-    pub(crate) fn bind(
-        &mut self,
-        conn: u64,
-        node: NodeId,
-        session: Option<u64>,
-        wish: Option<Relay>,
-    ) {
-        let Some(wish) = wish else {
-            return self.enter(conn, node, session);
-        };
-        // A client with `Relay::Never` does not wait for a tunnel: it only wants signs of life.
-        let waits = (wish != Relay::Never).then_some((Moment(self.cluster.now), session));
-        let Some(relays) = self.relays(node) else { return };
+    /// Registers a connection that understands signs of life. Returns whether it waits for the
+    /// decision on a tunnel.
+    pub(super) fn bind(&mut self, conn: u64, node: NodeId, wish: Relay) -> bool {
+        let waits = (wish != Relay::Never).then_some(Moment(self.cluster.now));
+        let Some(relays) = self.relays(node) else { return false };
         let signs = SignsOfLife::default();
-        relays.guests.insert(conn, Guest { wish, waits, tunnel: None, unanswered: 1, signs });
-        match waits {
-            Some(_) => self.tend_relays(node),
-            None => self.enter(conn, node, session),
+        relays.guests.insert(conn, Guest { wish, waits, tunnel: None, signs });
+        if waits.is_some() {
+            self.tend_relays(node);
         }
+        waits.is_some()
     }
 
     /// Follows the leader, decides on waiting connections, and sends signs of life.
@@ -225,17 +210,20 @@ impl Server<'_> {
         let is_beside = Chance::stream(seed, "beside", client, node.0).percent(70);
         let round_trip = if is_beside { Duration::ZERO } else { DISTANCE };
         let Some(guest) = self.guest(conn) else { return };
-        let Some((since, session)) = guest.waits.take() else { return };
-        match situation.admit(guest.wish, round_trip, now.since(since)) {
-            Admission::Wait => guest.waits = Some((since, session)),
-            Admission::Direct => self.enter(conn, node, session),
+        let Some(since) = guest.waits.take() else { return };
+        let answer = match situation.admit(guest.wish, round_trip, now.since(since)) {
+            Admission::Wait => {
+                guest.waits = Some(since);
+                return;
+            }
+            Admission::Direct => Ok(HelloAnswer::Direct),
             Admission::Through(tunnel) => {
                 guest.tunnel = Some(tunnel);
-                self.send_down(conn, Bytes::new());
-                self.enter(conn, node, session);
+                Ok(HelloAnswer::Relayed { tunnel })
             }
-            Admission::Redirect => self.redirect(node, conn, 0),
-        }
+            Admission::Redirect => Err(self.not_leader(node)),
+        };
+        self.deliver(conn, Message::HelloAnswered(answer));
     }
 
     /// Sends a request of a relayed connection to the leader. Without an id, it is not answered.
@@ -312,7 +300,7 @@ impl Server<'_> {
             if result.is_ok() && id > 0 {
                 self.cluster.observer.sometimes(Sometimes::Relayed);
             }
-            self.answer_entry(node, conn, id, result);
+            self.deliver(conn, Message::Answered(id, result));
         }
     }
 
@@ -320,11 +308,17 @@ impl Server<'_> {
         let now = Moment(self.cluster.now);
         let write_delay =
             self.cluster.machine(node).status().map(|it| it.write_delay).unwrap_or_default();
-        let Some(relays) = self.relays(node).filter(|it| now >= it.next_signs) else { return };
+        let process = self.cluster.machines.get_mut(&node).and_then(|it| it.process.as_mut());
+        let Some(relays) = process.map(|it| &mut it.relays).filter(|it| now >= it.next_signs)
+        else {
+            return;
+        };
         relays.next_signs = now + SignsOfLife::CHECK_EVERY;
         let bytes = relays.tunnels.bytes();
         let due = relays.guests.iter_mut().filter_map(|(conn, guest)| {
-            (guest.unanswered > 0 && guest.signs.is_due(guest.tunnel.map(|_| bytes), write_delay))
+            let connection = self.cluster.conns.get(conn)?.connection.as_ref();
+            let is_awaited = connection.is_none_or(|it| it.has_unanswered() || it.awaits_room());
+            (is_awaited && guest.signs.is_due(guest.tunnel.map(|_| bytes), write_delay))
                 .then_some(*conn)
         });
         for conn in due.collect::<Vec<u64>>() {

@@ -6,11 +6,11 @@ use quorate_core::applied_watermark::below_watermark;
 use quorate_core::replica::Shared;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    ErrorCode, WatchOp, encode_answer, encode_reply, encode_watch_answer,
+    ErrorCode, Failure, WatchOp, encode_answer, encode_reply, encode_watch_answer,
 };
 use quorate_state::watch::{Notice, Notices};
 
-use super::Server;
+use super::{Message, Server};
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::watch_slices::{catch_up, has_time};
@@ -18,16 +18,22 @@ use crate::world::queue::Event;
 
 impl Server<'_> {
     /// A connection asks for a watch, or ends one.
-    pub(crate) fn watch_asked(&mut self, conn: u64, node: NodeId, id: u64, op: &WatchOp) {
+    pub(crate) fn watch_asked(
+        &mut self,
+        conn: u64,
+        node: NodeId,
+        id: u64,
+        op: &WatchOp,
+    ) -> Result<(), Failure> {
         if !self.cluster.serves(node)
             || !self.cluster.shared(node).is_some_and(Shared::admits_watches)
         {
-            return self.answer(conn, id, &Err(below_watermark(node)));
+            return Err(below_watermark(node));
         }
         let now = self.cluster.now;
         let machine = self.cluster.machine_mut(node);
         let local = machine.clock.at(now);
-        let Some(process) = &mut machine.process else { return };
+        let Some(process) = &mut machine.process else { return Ok(()) };
         let count = process.publisher.count();
         let notices = process.publisher.request(conn, id, op, local, &mut process.state);
         let is_old = |from| (1..process.state.history().oldest()).contains(&from);
@@ -41,6 +47,7 @@ impl Server<'_> {
         self.give(node, notices);
         self.give(node, progress);
         self.begin_to_catch_up(node);
+        Ok(())
     }
 
     /// Publishes newly applied changes to the watches.
@@ -118,6 +125,7 @@ impl Server<'_> {
             let store = self.cluster.store_of(node);
             let (mut events, mut bytes) = self.cluster.unreported.remove(&conn).unwrap_or_default();
             let mut asked = None;
+            let mut answers = 0;
             for (id, notice) in notices {
                 self.cluster.observer.tell(
                     self.cluster.now,
@@ -134,6 +142,7 @@ impl Server<'_> {
                             self.cluster.compacted_on.insert(conn);
                         }
                         encode_watch_answer(&mut frame, id, &result, store);
+                        answers += 1;
                     }
                     Notice::End(failure) => encode_answer(&mut frame, id, &Err(failure)),
                     Notice::Event(event) => {
@@ -147,6 +156,7 @@ impl Server<'_> {
                 self.send_down(conn, frame.freeze());
             }
             self.report_sent(conn, asked, (events, bytes));
+            (0..answers).for_each(|_| self.deliver(conn, Message::WatchAnswered));
         }
     }
 

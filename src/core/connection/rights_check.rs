@@ -1,11 +1,9 @@
 //! Notices when a connection's rights shrink. The connection does not keep its requests, so it
 //! cannot check them again: the client must repeat its pending reads and its watches.
 
-#![warn(clippy::wildcard_enum_match_arm)]
-
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
 
-use crate::gateway::Client;
+use super::Host;
 
 /// What a connection may no longer show.
 #[derive(Default)]
@@ -36,7 +34,13 @@ impl RightsCheck {
     }
 
     /// The answer that the client may see. A write's rights were checked when it was executed.
-    pub(super) fn shown(&self, client: &Client, success: Success) -> OpResult {
+    /// `token` is the check of the token after the result has arrived.
+    pub(super) fn shown(
+        &self,
+        host: &impl Host,
+        token: &Result<(), Failure>,
+        success: Success,
+    ) -> OpResult {
         match success {
             Success::Get { .. }
             | Success::Range { .. }
@@ -45,7 +49,7 @@ impl RightsCheck {
                 if self.has_unchecked_reads =>
             {
                 let text = "the token's rights changed during the read: try again";
-                client.caller().and(Err(Failure::new(ErrorCode::Overloaded, text)))
+                token.clone().and(Err(Failure::new(ErrorCode::Overloaded, text)))
             }
             Success::Get { .. }
             | Success::Range { .. }
@@ -53,7 +57,7 @@ impl RightsCheck {
             | Success::Leases(_)
             | Success::Tokens(_)
             | Success::Resolved(_)
-            | Success::Status(_) => client.shown(success),
+            | Success::Status(_) => token.clone().and_then(|()| host.restrict(success)),
             Success::Put { .. }
             | Success::Append { .. }
             | Success::Delete { .. }

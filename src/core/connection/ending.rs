@@ -18,11 +18,6 @@ impl Ending {
         self.bye == Some(id)
     }
 
-    /// Forgets the `bye`, and returns whether there was one.
-    pub(super) fn take_bye(&mut self) -> bool {
-        self.bye.take().is_some()
-    }
-
     /// The first reason counts.
     pub(super) fn close_later(&mut self, code: u16, reason: String) {
         self.close.get_or_insert((code, reason));

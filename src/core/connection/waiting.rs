@@ -5,35 +5,37 @@
 //! `resolve` follow a write, and `bye` follows everything.
 
 use std::collections::VecDeque;
-use std::rc::Rc;
-use std::sync::Arc;
 
 use quorate_protocol::wire::client::{Op, Request};
 
-use crate::shared::budget::{Account, Charge, Purpose};
+use super::Host;
 
 /// While a request waits, its connection is read only until its requests take this much memory.
 const REQUEST_BYTES: u64 = 2 << 20;
 
 /// The requests of a connection that have been decoded, and not started.
-#[derive(Default)]
-pub(super) struct Waiting {
+pub(super) struct Waiting<K> {
     /// The writes in the order of their ids, and whatever must follow them.
-    ordered: VecDeque<Waiter>,
-    reads: VecDeque<Waiter>,
+    ordered: VecDeque<Waiter<K>>,
+    reads: VecDeque<Waiter<K>>,
 }
 
 /// A request that waits.
-pub(super) struct Waiter {
+pub(super) struct Waiter<K> {
     pub(super) request: Request,
     is_write: bool,
     /// The expected size of its list.
     bytes: usize,
-    /// The frames that its keys and values point into, and its own memory.
-    _charges: (Rc<Charge>, Charge),
+    _kept: K,
 }
 
-impl Waiting {
+impl<K> Default for Waiting<K> {
+    fn default() -> Self {
+        Self { ordered: VecDeque::new(), reads: VecDeque::new() }
+    }
+}
+
+impl<K> Waiting<K> {
     fn len(&self) -> usize {
         self.ordered.len() + self.reads.len()
     }
@@ -43,8 +45,7 @@ impl Waiting {
     }
 
     pub(super) fn clear(&mut self) {
-        self.ordered = VecDeque::new();
-        self.reads = VecDeque::new();
+        *self = Self::default();
     }
 
     /// Whether a new request must let one that waits go first.
@@ -58,23 +59,20 @@ impl Waiting {
 
     /// A write that is resent goes before those with higher ids, which must not take effect first.
     fn place(&self, id: u64, is_write: bool) -> usize {
-        let is_later = |other: &Waiter| is_write && other.is_write && other.request.id > id;
+        let is_later = |other: &Waiter<K>| is_write && other.is_write && other.request.id > id;
         self.ordered.iter().position(is_later).unwrap_or(self.ordered.len())
     }
 
-    /// Keeps a request until those before it have started, and a list of `bytes` fits. `frames` is
-    /// the charge for the frames that it points into.
+    /// Keeps a request until those before it have started, and a list of `bytes` fits.
     pub(super) fn add(
         &mut self,
+        host: &mut impl Host<Kept = K>,
         request: Request,
         is_write: bool,
         bytes: usize,
-        frames: Rc<Charge>,
-        account: &Arc<Account>,
     ) {
-        let own = size_of::<Waiter>() + steps_bytes(&request.op);
-        let own = account.charge(Purpose::Requests, own as u64);
-        let waiter = Waiter { request, is_write, bytes, _charges: (frames, own) };
+        let kept = host.keep(size_of::<Waiter<K>>() + steps_bytes(&request.op));
+        let waiter = Waiter { request, is_write, bytes, _kept: kept };
         if is_ordered(&waiter.request.op, is_write) {
             let place = self.place(waiter.request.id, is_write);
             self.ordered.insert(place, waiter);
@@ -84,7 +82,7 @@ impl Waiting {
     }
 
     /// Returns a request to the front of its queue, because its list has grown to `bytes`.
-    pub(super) fn put_back(&mut self, waiter: Waiter, bytes: usize) {
+    pub(super) fn put_back(&mut self, waiter: Waiter<K>, bytes: usize) {
         if is_ordered(&waiter.request.op, waiter.is_write) {
             self.ordered.push_front(Waiter { bytes, ..waiter });
         } else {
@@ -93,15 +91,15 @@ impl Waiting {
     }
 
     /// Whether the waiting requests are at their limit. The socket is not read then.
-    pub(super) fn is_at_limit(&self, unanswered: u64, window: u64, account: &Account) -> bool {
+    pub(super) fn is_at_limit(&self, host: &impl Host, unanswered: u64) -> bool {
         !self.is_empty()
-            && (unanswered + self.len() as u64 >= window
-                || account.bytes(Purpose::Requests) >= REQUEST_BYTES)
+            && (unanswered + self.len() as u64 >= host.window()
+                || host.request_bytes() >= REQUEST_BYTES)
     }
 
     /// Removes a request that may start now, if there is one.
-    pub(super) fn pop(&mut self, account: &Account) -> Option<Waiter> {
-        let is_ready = |it: &Waiter| fits(account, it.bytes) && !self.holds_up_bye(&it.request.op);
+    pub(super) fn pop(&mut self, host: &impl Host) -> Option<Waiter<K>> {
+        let is_ready = |it: &Waiter<K>| fits(host, it.bytes) && !self.holds_up_bye(&it.request.op);
         if self.ordered.front().is_some_and(is_ready) {
             self.ordered.pop_front()
         } else if self.reads.front().is_some_and(is_ready) {
@@ -113,8 +111,8 @@ impl Waiting {
 }
 
 /// Whether a list of this size may be built now.
-pub(super) fn fits(account: &Account, bytes: usize) -> bool {
-    bytes == 0 || account.has_room_for_list(bytes as u64)
+pub(super) fn fits(host: &impl Host, bytes: usize) -> bool {
+    bytes == 0 || host.has_room_for_list(bytes)
 }
 
 fn is_ordered(op: &Op, is_write: bool) -> bool {

@@ -1,15 +1,13 @@
 //! Counts the requests of a connection that have started, and have no answer yet.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-
-use crate::messages::reply::{Connection, Reply};
-use crate::shared::budget::LONG_WRITE_BYTES;
 
 /// The most range reads that a connection may have in flight, since each can be large.
 const RANGES: usize = 8;
+/// No request starts while the unanswered writes are charged this much work.
+const WORK_BYTES: usize = 32 << 20;
 
-/// The requests whose answers come from another actor or task.
+/// The requests whose answers come from the host.
 #[derive(Default)]
 pub(super) struct Unanswered {
     count: u64,
@@ -19,8 +17,6 @@ pub(super) struct Unanswered {
     long_writes: BTreeMap<u64, usize>,
     /// Their sum.
     charged_bytes: usize,
-    /// The return address that the requests share.
-    replies_to: Option<Arc<Connection>>,
 }
 
 impl Unanswered {
@@ -34,18 +30,10 @@ impl Unanswered {
 
     /// Whether no other request may start.
     pub(super) fn is_at_limit(&self, window: u64) -> bool {
-        self.count >= window
-            || self.ranges.len() >= RANGES
-            || self.charged_bytes >= 2 * LONG_WRITE_BYTES
+        self.count >= window || self.ranges.len() >= RANGES || self.charged_bytes >= WORK_BYTES
     }
 
-    /// Counts a request, and returns the handle for its answer. `connect` is called only once.
-    pub(super) fn reply(&mut self, id: u64, connect: impl FnOnce() -> Connection) -> Reply {
-        self.count += 1;
-        Reply::session(self.replies_to.get_or_insert_with(|| Arc::new(connect())), id)
-    }
-
-    /// Counts a request whose answer comes without a [`Reply`].
+    /// Call it for each request that starts.
     pub(super) fn add(&mut self) {
         self.count += 1;
     }
