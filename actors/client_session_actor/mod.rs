@@ -3,7 +3,7 @@
 //!
 //! | part | what it holds |
 //! |---|---|
-//! | `socket` | the tasks that read and write, and `unsent_bytes` between them and the web server |
+//! | `socket` | what reads and writes the socket |
 //! | `input` | the memory of the frames that are not decoded yet |
 //! | `host` | what the connection may ask: the gateway, the accounts and the socket |
 //! | `large_answers` | the memory of the answers that are being made |
@@ -38,7 +38,6 @@ mod input;
 mod large_answers;
 mod output;
 pub mod socket;
-pub mod unsent_bytes;
 
 use host::{Host, Kept};
 use input::Input;

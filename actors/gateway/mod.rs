@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use actix::{Addr, AsyncContext, Context};
-use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::{ReadRoute, Submission, Way};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success};
@@ -39,6 +38,7 @@ use crate::monitoring::client_stats::ClientStats;
 use crate::monitoring::metrics::Metrics;
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::logging::Repeated;
+use crate::runtime::sockets::websocket::WebSocket;
 use crate::runtime::tasks;
 use crate::shared::applied_state::SharedState;
 use crate::shared::budget::{Budgets, ConnectionSlots};
@@ -265,11 +265,10 @@ impl Gateway {
     pub async fn serve_peer(
         &self,
         peer: NodeId,
-        session: &mut Session,
-        stream: &mut AggregatedMessageStream,
+        socket: &mut WebSocket,
         is_member: impl AsyncFn() -> bool,
     ) -> String {
-        incoming::serve(&self.local, self.limits.window, peer, session, stream, is_member).await
+        incoming::serve(&self.local, self.limits.window, peer, socket, is_member).await
     }
 
     /// Executes a call of the node itself. The answer comes no later than the call's deadline.

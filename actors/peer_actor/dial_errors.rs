@@ -96,8 +96,8 @@ impl DialErrors {
 
 /// Rewords why a connection ended, for the log. The libraries report a protocol error when the
 /// other process has simply exited.
-pub fn plain_end(why: &str) -> &str {
-    let signs = ["without closing handshake", "reached EOF", "without sending TLS close_notify"];
+pub(crate) fn plain_end(why: &str) -> &str {
+    let signs = ["without closing handshake", "without sending TLS close_notify"];
     let is_gone = signs.iter().any(|sign| why.contains(sign));
     if is_gone { "its process has ended, or is out of reach" } else { why }
 }

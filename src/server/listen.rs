@@ -2,6 +2,7 @@
 //! 4.25), with a `TlsDetector` in front. `HttpServer` accepts either only plain TCP, or only TLS with HTTP/2.
 //! Here a connection's first bytes choose between HTTP/1.1 and HTTP/2, with or without TLS.
 
+use std::convert::Infallible;
 use std::future::ready;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -10,17 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_http::error::DispatchError;
-use actix_http::{ConnectionType, HttpService, Request, Response};
+use actix_http::{HttpService, Request};
 use actix_rt::net::TcpStream;
 use actix_server::{GracefulShutdownSignal, Server, ServerBuilder};
 use actix_service::{
     Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_factory, fn_service,
     map_config,
 };
-use actix_web::HttpResponse;
-use actix_web::body::BoxBody;
 use actix_web::dev::{AppConfig, Extensions};
-use actix_web::http::StatusCode;
+use futures_util::future::{LocalBoxFuture, Shared};
 use futures_util::{FutureExt, TryFutureExt};
 use quorate_actors::gateway::auth::origin::Origin;
 use quorate_actors::monitoring::client_stats::ClientStats;
@@ -28,10 +27,10 @@ use quorate_actors::runtime::tasks::guarded;
 use quorate_actors::shared::settings::{PROBE_CONNECTIONS, Settings};
 use quorate_net::Stream;
 
-use crate::accept::Connections;
 use crate::accept::hangup::Observed;
 use crate::accept::request_heads::RewrittenHeads;
 use crate::accept::tls_detection::TlsDetector;
+use crate::accept::{Connections, upgrades};
 use crate::etcd::Api;
 use crate::etcd::grpc::WebServer;
 use crate::http::Web;
@@ -103,9 +102,10 @@ fn listen(
         let web =
             Web { gateway, collector: parts.collector.clone(), connections: connections.clone() };
         let app = || app(&parts, web.clone(), Rc::clone(&api), address);
-        let http = http(app(), address, local, stops.clone());
+        let routes = web_server(app());
+        let http = http(app(), routes.clone(), address, local, stops.clone());
         let has_http2 = parts.settings.web.etcd && address == Address::Clients;
-        let for_http2 = has_http2.then(|| (Rc::clone(&api), Rc::new(app())));
+        let for_http2 = has_http2.then(|| (Rc::clone(&api), routes));
         let entrance = Entrance {
             detector: detector.clone(),
             connections: connections.clone(),
@@ -118,9 +118,8 @@ fn listen(
             let mut entrance = entrance.clone();
             let for_http2 = for_http2.clone();
             async move {
-                if let Some((api, app)) = for_http2 {
-                    entrance.http2 =
-                        Some((api, web_server(app.new_service(AppConfig::default()).await?)));
+                if let Some((api, routes)) = for_http2 {
+                    entrance.http2 = Some((api, routes.await?));
                 }
                 let open =
                     move |tcp| guarded(entrance.clone().open(tcp)).map_err(DispatchError::Io);
@@ -134,13 +133,18 @@ fn listen(
     })
 }
 
-fn web_server(
-    app: impl Service<Request, Response = Response<BoxBody>, Error = HttpResponse, Future: 'static>
-    + 'static,
-) -> WebServer {
-    Rc::new(move |request| {
-        app.call(request).map(|answer| answer.unwrap_or_else(Into::into)).boxed_local()
-    })
+/// The routes for the connections that the web server does not serve itself: HTTP/2 and upgrades.
+type Routes = Shared<LocalBoxFuture<'static, Result<WebServer, ()>>>;
+
+fn web_server(app: impl Routing) -> Routes {
+    let start = async move {
+        let app = app.new_service(AppConfig::default()).await?;
+        let call = move |request: Request| {
+            app.call(request).map(|answer| answer.unwrap_or_else(Into::into)).boxed_local()
+        };
+        Ok(Rc::new(call) as WebServer)
+    };
+    start.boxed_local().shared()
 }
 
 /// A connection as the web server takes it.
@@ -203,14 +207,20 @@ fn origin(stream: &Stream, is_open: bool) -> Origin {
 
 fn http<A: Routing>(
     app: A,
+    routes: Routes,
     address: Address,
     local: SocketAddr,
     stops: GracefulShutdownSignal,
 ) -> impl ServiceFactory<ForHttp, Config = (), Response = (), Error = DispatchError, InitError = ()>
 + use<A> {
-    let app = apply_fn_factory(app, |request: Request, app: &A::Service| {
-        let is_offer = request.head().connection_type() == ConnectionType::Upgrade;
-        Service::call(app, request).map_ok(move |response| announce_close(response, is_offer))
+    let upgrade = fn_factory(move || {
+        routes.clone().map_ok(|routes| {
+            fn_service(move |(request, framed)| {
+                // Boxed, so that this large future does not enlarge that of every connection.
+                let served = upgrades::serve(Rc::clone(&routes), request, framed).boxed_local();
+                served.map(Ok::<(), Infallible>)
+            })
+        })
     });
     HttpService::build()
         .graceful_shutdown_signal(move || {
@@ -222,18 +232,9 @@ fn http<A: Routing>(
         .client_disconnect_timeout(DISCONNECT)
         .h1_allow_half_closed(true)
         .local_addr(local)
-        .on_connect_ext(move |heads: &RewrittenHeads<Observed>, kept| {
-            kept.insert(heads.socket.hangup());
-            kept.extend(heads.socket.data.take());
+        .on_connect_ext(|heads: &RewrittenHeads<Observed>, kept| {
+            kept.extend(heads.socket.take_request_data());
         })
+        .upgrade(upgrade)
         .finish(map_config(app, |()| AppConfig::default()))
-}
-
-/// Every response but 101 keeps its connection or announces the close. The web server would close
-/// it without notice after a websocket's handshake, which [`RewrittenHeads`] leaves as it is.
-fn announce_close(mut response: Response<BoxBody>, is_offer: bool) -> Response<BoxBody> {
-    if is_offer && response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        response.head_mut().set_connection_type(ConnectionType::Close);
-    }
-    response
 }

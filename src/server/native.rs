@@ -1,8 +1,7 @@
-//! Accepts client websockets. Each gets a ClientSessionActor, a reading task and a writing task.
+//! Accepts client websockets. Each gets a ClientSessionActor.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::prelude::*;
@@ -10,13 +9,12 @@ use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue,
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::{Bytes, BytesMut};
 use quorate_actors::client_session_actor::ClientSessionActor;
-use quorate_actors::client_session_actor::socket::{self, ReadGate};
-use quorate_actors::client_session_actor::unsent_bytes::UnsentBytes;
+use quorate_actors::client_session_actor::socket::{Link, ReadGate};
 use quorate_actors::gateway::Gateway;
 use quorate_actors::messages::{Close, Frame};
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::logging::or_unknown;
-use quorate_actors::runtime::sockets::websocket_limits::{Arriving, FrameLimit, guarded};
+use quorate_actors::runtime::sockets::websocket::Arriving;
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::budget::SPARE;
 use quorate_actors::shared::settings::Settings;
@@ -26,6 +24,7 @@ use quorate_sync::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 use crate::accept::OnConnection;
+use crate::accept::upgrades::{self, Handshake};
 use crate::http;
 
 /// The longest reason that is logged: it may quote a header.
@@ -66,7 +65,7 @@ impl Clients {
         &self,
         from: Option<IpAddr>,
         start: impl FnOnce(u64) -> Addr<ClientSessionActor>,
-    ) -> (Rc<Slot>, Addr<ClientSessionActor>) {
+    ) -> (Slot, Addr<ClientSessionActor>) {
         let mut open = self.open();
         open.next += 1;
         let number = open.next;
@@ -74,7 +73,7 @@ impl Clients {
         let session = start(number);
         self.open().sessions.insert(number, (from, session.clone()));
         log::debug!("client: connection {number} from {}", or_unknown(from));
-        (Rc::new(Slot { clients: self.clone(), number }), session)
+        (Slot { clients: self.clone(), number }, session)
     }
 
     /// The reason to refuse another connection from this address, if a limit is reached.
@@ -111,8 +110,8 @@ impl Clients {
     }
 }
 
-/// Counts a connection towards the limits. The socket's tasks hold the slot, because the socket and
-/// its buffers live as long as they do.
+/// Counts a connection towards the limits. The socket's task holds the slot, because the socket and
+/// its buffers live as long as it does.
 struct Slot {
     clients: Clients,
     number: u64,
@@ -126,36 +125,27 @@ impl Drop for Slot {
 }
 
 /// `GET /v1/session`, the clients' websocket.
-pub(super) async fn upgrade(
-    request: HttpRequest,
-    body: web::Payload,
-    clients: web::Data<Clients>,
-) -> Result<HttpResponse, actix_web::Error> {
+pub(super) async fn upgrade(request: HttpRequest, clients: web::Data<Clients>) -> HttpResponse {
     if let Err(failure) = http::no_params(&request) {
-        return Ok(http::respond(Err(failure)));
+        return http::respond(Err(failure));
     }
     let settings = &clients.settings;
     let from = request.peer_addr().map(|address| address.ip());
     if let Some(why) = clients.refusal(from, request.is_repair()) {
         clients.log_refusal(&request, &why);
-        return Ok(http::overloaded(&why));
+        return http::overloaded(&why);
     }
-    let most = client_message_bytes(settings);
-    let limit = FrameLimit::among(most, clients.arriving.clone());
-    let body = guarded(&request, body, limit.clone()).await?;
-    let (mut response, socket, stream) = match actix_ws::handle(&request, body) {
-        Ok(upgraded) => upgraded,
+    let handshake = match Handshake::of(&request) {
+        Ok(handshake) => handshake,
         Err(error) => {
             let text = format!(
                 "this path needs a websocket upgrade, or POST to create a session: {error}"
             );
             let failure = Failure::new(ErrorCode::BadRequest, text);
-            return Ok(http::respond(Err(failure)));
+            return http::respond(Err(failure));
         }
     };
-    let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
     let (outgoing, out) = mpsc::unbounded_channel();
-    let (pongs, pong_queue) = mpsc::channel(socket::PONGS);
     let gate = ReadGate::default();
     http::meter(&clients.gateway, request.head());
     let (slot, session) = clients.add(from, |number| {
@@ -168,18 +158,17 @@ pub(super) async fn upgrade(
             outgoing,
         ))
     });
+    let max_wait = settings.queues.client_timeout;
+    let link = Link { session: session.clone(), gate, outgoing: out, max_wait };
+    let (most, arriving) = (client_message_bytes(settings), Some(clients.arriving.clone()));
+    let mut response = upgrades::accept(handshake, most, arriving, async move |socket| {
+        link.serve(socket).await;
+        drop(slot);
+    });
     if let Some(hello) = accept(request.headers(), response.headers_mut()) {
         session.do_send(Frame(hello));
     }
-    let outbox = UnsentBytes::default();
-    let max_wait = settings.queues.client_timeout;
-    let response = outbox.watch(response);
-    let reading = socket::read(stream, gate, limit, pongs, session.clone());
-    let writing = socket::write(socket, out, pong_queue, outbox, max_wait, session);
-    let held = Rc::clone(&slot);
-    tasks::spawn(async move { (reading.await, drop(held)) });
-    tasks::spawn(async move { (writing.await, drop(slot)) });
-    Ok(response)
+    response
 }
 
 /// A message may pack several requests, so it may be longer than one.

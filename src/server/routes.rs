@@ -11,7 +11,7 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
 use quorate_actors::gateway::auth::first_tokens;
 use quorate_actors::lifecycle::Actors;
-use quorate_actors::runtime::sockets::websocket_limits::Arriving;
+use quorate_actors::runtime::sockets::websocket::Arriving;
 use quorate_actors::runtime::supervisor;
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::settings::Settings;

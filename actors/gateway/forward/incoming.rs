@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::check_forwarded;
 use quorate_core::wire::forward::{Decoder, Request};
 use quorate_protocol::types::NodeId;
@@ -13,7 +12,7 @@ use super::local::Local;
 use super::unsent_answers::UnsentAnswers;
 use crate::messages::Expedite;
 use crate::messages::reply::{Connection, Reply};
-use crate::runtime::sockets::next_frame;
+use crate::runtime::sockets::websocket::WebSocket;
 use crate::shared::node_status::level_exchange::draw;
 
 /// No more requests are read from a connection while this many are unanswered.
@@ -25,8 +24,7 @@ pub(crate) async fn serve(
     local: &Local,
     window: u64,
     peer: NodeId,
-    session: &mut Session,
-    stream: &mut AggregatedMessageStream,
+    socket: &mut WebSocket,
     is_member: impl AsyncFn() -> bool,
 ) -> String {
     let (mut unsent, answers) = UnsentAnswers::new(local.node_status.pool());
@@ -42,16 +40,16 @@ pub(crate) async fn serve(
             biased;
             batch = unsent.next() => {
                 let term = local.node_status.raft().term;
-                match unsent.send(batch, term, session).await {
+                match unsent.send(batch, term, &socket.sender).await {
                     Ok(count) => unanswered -= count,
                     Err(why) => return why.to_owned(),
                 }
             }
-            frame = next_frame(session, stream), if unanswered < MOST_UNANSWERED => {
+            frame = socket.next_binary(), if unanswered < MOST_UNANSWERED => {
                 let requests = match frame.map(|frame| decoder.requests(&frame)) {
                     Ok(Ok(requests)) => requests,
                     Ok(Err(error)) => return error.to_string(),
-                    Err(why) => return why,
+                    Err(ended) => return ended.to_string(),
                 };
                 let changed = local.node_status.leadership.members_changed();
                 if judged.replace(changed) != Some(changed) && !is_member().await {

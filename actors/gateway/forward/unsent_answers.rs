@@ -1,8 +1,5 @@
 //! The answers that wait for another member's socket. They are charged from their arrival, and
-//! encoded one message at a time.
-//!
-//! Each is small, because a follower gets a [short answer](Answer::is_short) for a large result. So
-//! the 32 messages that actix-ws queues take a few MiB at most.
+//! encoded one message at a time, as the socket takes them.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -10,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use actix_ws::{Closed, Session};
 use quorate_core::wire::forward::{Answer, Encoder, visit_entries};
 use quorate_protocol::types::Term;
 use quorate_protocol::wire::client::{KeyValue, Success};
@@ -18,6 +14,7 @@ use tokio::sync::Notify;
 
 use crate::messages::Answered;
 use crate::messages::reply::Outcome;
+use crate::runtime::sockets::websocket::Sender;
 use crate::runtime::tasks;
 use crate::shared::budget::{Account, Charge, Pool, Purpose};
 
@@ -92,7 +89,7 @@ impl UnsentAnswers {
         &mut self,
         batch: Batch,
         term: Term,
-        session: &mut Session,
+        sender: &Sender,
     ) -> Result<usize, &'static str> {
         let Batch { outcomes, charge: _charge } = batch;
         let account = &self.queue.account;
@@ -106,7 +103,7 @@ impl UnsentAnswers {
             let _encoded = account.charge(Purpose::Replies, message.len() as u64);
             tokio::select! {
                 biased;
-                sent = session.binary(message) => sent.map_err(|Closed| "closed")?,
+                sent = sender.binary(&message) => sent.map_err(|_| "closed")?,
                 () = overdrawn(account) => return Err("its unread answers take too much memory"),
             }
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use actix_ws::Session;
 use bytes::{Bytes, BytesMut};
 use quorate_core::wire::peer::encode_message;
 use quorate_protocol::types::NodeId;
@@ -15,6 +14,7 @@ use tokio::sync::watch;
 use super::cluster_conflicts::Conflicts;
 use super::duplicate_members::Duplicates;
 use super::peer_traffic::Traffic;
+use crate::runtime::sockets::websocket::Sender;
 
 /// If a round trip takes at least this long, extra messages are sent to avoid a round trip.
 const DISTANT: Duration = Duration::from_millis(1);
@@ -86,14 +86,14 @@ impl ReturnPaths {
     }
 
     /// Writes the peer's messages to its connection, until that closes.
-    pub async fn serve(&self, peer: NodeId, mut session: Session) {
+    pub async fn serve(&self, peer: NodeId, sender: Sender) {
         let mut frames = self.0.update(|all| {
             all.retain(|_, path| !path.is_closed());
             all.entry(peer).or_default().subscribe()
         });
         while frames.changed().await.is_ok() {
             let frame = frames.borrow_and_update().clone();
-            if session.binary(frame).await.is_err() {
+            if sender.binary(&frame).await.is_err() {
                 return;
             }
         }

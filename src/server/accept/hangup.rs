@@ -5,6 +5,7 @@
 //! one that is gone until a write fails. An idle watch or a waiting lock writes nothing.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::io;
 use std::net::Shutdown;
 use std::pin::Pin;
@@ -21,8 +22,8 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch::{Receiver, Sender};
 
-use super::OnConnection;
 use super::input_throttle::InputThrottle;
+use super::{Counted, OnConnection};
 
 /// Whether a connection's input has ended, or a request by HTTP/2 was canceled.
 #[derive(Clone)]
@@ -111,7 +112,29 @@ impl Observed {
         Ok(self.peeked.starts_with(prefix))
     }
 
-    pub(crate) fn hangup(&self) -> Hangup {
+    /// Takes what the web server attaches to each request. The slot stays, because a websocket
+    /// outlives that.
+    pub(crate) fn take_request_data(&self) -> Extensions {
+        let (mut data, mut kept) = (self.data.take(), Extensions::new());
+        if let Some(slot) = data.remove::<Counted>() {
+            kept.insert(slot);
+        }
+        self.data.set(kept);
+        data.insert(self.hangup());
+        data
+    }
+
+    /// Completes when the node closes the connection, even if nobody reads or writes just then.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let meter = self.meter.clone();
+        poll_fn(move |context| {
+            let Some(meter) = &meter else { return Poll::Pending };
+            meter.wake_when_closed(context.waker());
+            if meter.is_closed() { Poll::Ready(()) } else { Poll::Pending }
+        })
+    }
+
+    fn hangup(&self) -> Hangup {
         Hangup(self.ended.subscribe())
     }
 }

@@ -29,6 +29,7 @@ mod input_throttle;
 pub(crate) mod request_heads;
 pub(crate) mod tls_detection;
 pub(crate) mod unread_bodies;
+pub(crate) mod upgrades;
 
 /// The most open peer connections. Each member needs a few, and one for each of its client threads.
 const PEERS: usize = 256;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_actors::gateway::Gateway;
-use quorate_actors::runtime::sockets::websocket_limits::Arriving;
+use quorate_actors::runtime::sockets::websocket::Arriving;
 use quorate_actors::shared::settings::Settings;
 use quorate_sync::Mutex;
 use tokio::sync::Semaphore;

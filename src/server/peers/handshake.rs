@@ -1,13 +1,12 @@
 //! The accepting side of the peers' handshake.
 
 use actix_web::http::header::HeaderValue;
-use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
-use futures_util::StreamExt;
 use quorate_actors::peer_actor::handshake::{
     admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds, prove, refused,
     stop_if_fenced, with_other_disk,
 };
+use quorate_actors::runtime::sockets::websocket::{Ended, WebSocket};
 use quorate_actors::shared::node_status::level_exchange::judge_level;
 use quorate_core::handshake::{Disk, Peer, judge_founder};
 use quorate_core::wire::peer::{
@@ -23,10 +22,9 @@ impl Acceptor {
     pub(super) async fn shake_hands(
         &self,
         upgrade: &Upgrade,
-        session: &mut Session,
-        stream: &mut AggregatedMessageStream,
+        socket: &mut WebSocket,
     ) -> Result<(PeerHello, u64), Refused> {
-        let Handshake::Hello(hello) = hear(stream).await? else {
+        let Handshake::Hello(hello) = hear(socket).await? else {
             return Err(refused(
                 RefusedWhy::Malformed,
                 "the handshake must begin with Hello".into(),
@@ -59,8 +57,8 @@ impl Acceptor {
             .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
         }
         let challenge = self.challenge(&hello);
-        say(session, &Handshake::Challenge(challenge.clone())).await?;
-        let Handshake::Proof(proof) = hear(stream).await? else {
+        say(socket, &Handshake::Challenge(challenge.clone())).await?;
+        let Handshake::Proof(proof) = hear(socket).await? else {
             return Err(refused(RefusedWhy::Malformed, "a proof was expected".into()));
         };
         self.judge_proof(&hello, &challenge, &proof)?;
@@ -68,7 +66,7 @@ impl Acceptor {
         if upgrade.is_empty {
             judge_founder(&self.node_status.membership().1, hello.from)?;
         }
-        say(session, &Handshake::Welcome).await?;
+        say(socket, &Handshake::Welcome).await?;
         Ok((hello, level))
     }
 
@@ -146,22 +144,16 @@ impl Acceptor {
     }
 }
 
-async fn say(session: &mut Session, message: &Handshake) -> Result<(), Refused> {
-    let sent = session.binary(encode_handshake(message)).await;
+async fn say(socket: &WebSocket, message: &Handshake) -> Result<(), Refused> {
+    let sent = socket.sender.binary(&encode_handshake(message)).await;
     sent.map_err(|closed| refused(RefusedWhy::Malformed, closed.to_string()))
 }
 
-async fn hear(stream: &mut AggregatedMessageStream) -> Result<Handshake, Refused> {
-    let malformed = |what: String| refused(RefusedWhy::Malformed, what);
-    loop {
-        match stream.next().await {
-            Some(Ok(AggregatedMessage::Binary(bytes))) => {
-                return decode_handshake(&bytes).map_err(|error| malformed(error.to_string()));
-            }
-            Some(Ok(AggregatedMessage::Ping(_) | AggregatedMessage::Pong(_))) => {}
-            Some(Ok(_)) => return Err(malformed("not a handshake".to_owned())),
-            Some(Err(error)) => return Err(malformed(error.to_string())),
-            None => return Err(malformed("closed during the handshake".to_owned())),
-        }
-    }
+async fn hear(socket: &mut WebSocket) -> Result<Handshake, Refused> {
+    let heard = match socket.next_binary().await {
+        Ok(bytes) => decode_handshake(&bytes).map_err(|error| error.to_string()),
+        Err(Ended::Refused(_, why)) => Err(why),
+        Err(Ended::Gone | Ended::Closed(_)) => Err("closed during the handshake".to_owned()),
+    };
+    heard.map_err(|why| refused(RefusedWhy::Malformed, why))
 }

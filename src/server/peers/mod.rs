@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
+use actix_web::error::ErrorBadRequest;
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse, Route, web};
-use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
-use futures_util::StreamExt;
 use quorate_actors::background::snapshot::SnapshotActor;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
-use quorate_actors::peer_actor::dial_errors::plain_end;
 use quorate_actors::peer_actor::handshake::{
     NAME_HEADER, RESTORED_HEADER, STORE_HEADER, admit, store_in, store_in_ping,
 };
@@ -19,15 +17,14 @@ use quorate_actors::peer_actor::link::LONGEST_HANDSHAKE;
 use quorate_actors::peer_actor::pings::answer_ping;
 use quorate_actors::raft_actor::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
-use quorate_actors::runtime::sockets::websocket_limits::{FrameLimit, guarded};
-use quorate_actors::runtime::tasks;
+use quorate_actors::runtime::sockets::websocket::{Incoming, WebSocket};
 use quorate_actors::shared::node_status::{NodeStatus, first_start, level_exchange};
 use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
 use quorate_core::handshake::{Disk, Peer};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};
 use quorate_protocol::types::{Moment, NodeId, StoreId};
 
-use crate::accept::PeerCertificate;
+use crate::accept::{PeerCertificate, upgrades};
 use crate::ui::Reporter;
 
 mod certificate_host;
@@ -71,28 +68,19 @@ pub(super) enum Lane {
 
 /// The websocket route for one kind of peer traffic.
 pub(super) fn lane(lane: Lane) -> Route {
-    let upgrade = move |request, body, acceptor: web::Data<Acceptor>| async move {
-        open(request, body, &acceptor, lane).await
+    let upgrade = move |request: HttpRequest, acceptor: web::Data<Acceptor>| async move {
+        open(&request, &acceptor, lane)
     };
     web::get().to(upgrade)
 }
 
-async fn open(
-    request: HttpRequest,
-    body: web::Payload,
+fn open(
+    request: &HttpRequest,
     acceptor: &Acceptor,
     lane: Lane,
 ) -> Result<HttpResponse, actix_web::Error> {
-    let limit = FrameLimit::new(HANDSHAKE_BYTES);
-    let body = guarded(&request, body, limit.clone()).await?;
-    let (mut response, session, stream) = actix_ws::handle(&request, body)?;
-    let name = HeaderName::from_static(level_exchange::HEADER);
-    let level = request.headers().get(&name).cloned();
-    response.headers_mut().insert(name, level_exchange::LEVEL.into());
-    let own = acceptor.node_status.shared.store_number().number();
-    response.headers_mut().insert(HeaderName::from_static(STORE_HEADER), own.0.into());
-    let most = peer_frame_bytes(&acceptor.settings);
-    let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
+    let handshake = upgrades::Handshake::of(request).map_err(ErrorBadRequest)?;
+    let level = request.headers().get(level_exchange::HEADER).cloned();
     let address = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
     let headers = request.headers();
     let is_empty = headers.contains_key(first_start::HEADER);
@@ -101,7 +89,13 @@ async fn open(
     let name = headers.get(NAME_HEADER).cloned();
     let store = headers.get(STORE_HEADER).map(|it| store_in(it.as_bytes())).unwrap_or_default();
     let upgrade = Upgrade { address, level, name, shown, is_empty, restored, store };
-    tasks::spawn(serve(acceptor.clone(), session, stream, limit, upgrade, lane));
+    let own = acceptor.node_status.shared.store_number().number();
+    let acceptor = acceptor.clone();
+    let run = async move |socket| serve(acceptor, socket, upgrade, lane).await;
+    let mut response = upgrades::accept(handshake, HANDSHAKE_BYTES, None, run);
+    let headers = response.headers_mut();
+    headers.insert(HeaderName::from_static(level_exchange::HEADER), level_exchange::LEVEL.into());
+    headers.insert(HeaderName::from_static(STORE_HEADER), own.0.into());
     Ok(response)
 }
 
@@ -118,28 +112,20 @@ struct Upgrade {
     store: StoreId,
 }
 
-async fn serve(
-    acceptor: Acceptor,
-    mut session: Session,
-    mut stream: AggregatedMessageStream,
-    limit: FrameLimit,
-    upgrade: Upgrade,
-    lane: Lane,
-) {
+async fn serve(acceptor: Acceptor, mut socket: WebSocket, upgrade: Upgrade, lane: Lane) {
     let Upgrade { address, name, .. } = &upgrade;
-    let shaking = acceptor.shake_hands(&upgrade, &mut session, &mut stream);
+    let shaking = acceptor.shake_hands(&upgrade, &mut socket);
     let (hello, level) = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
         Ok(Ok(accepted)) => accepted,
         Ok(Err(refusal)) => {
             acceptor.complain(address, &refusal.reason);
             let bytes = encode_handshake(&Handshake::Refused(refusal));
-            drop(session.binary(bytes).await);
-            drop(session.close(Some(CloseCode::Policy.into())).await);
-            return;
+            drop(socket.sender.binary(&bytes).await);
+            return socket.sender.close(Some(1008), "").await;
         }
-        Err(_) => return drop(session.close(Some(CloseCode::Policy.into())).await),
+        Err(_) => return socket.sender.close(Some(1008), "").await,
     };
-    limit.set(peer_frame_bytes(&acceptor.settings));
+    socket.set_limit(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
     let identity = Peer { disk: Disk::of(&hello), store: upgrade.store };
     acceptor.node_status.learn_level(peer, level);
@@ -150,10 +136,11 @@ async fn serve(
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
             let now = acceptor.node_status.clock.now();
             acceptor.node_status.peers.duplicates.opened(now, peer, address);
-            let returning = acceptor.node_status.peers.return_paths.serve(peer, session.clone());
+            let returning =
+                acceptor.node_status.peers.return_paths.serve(peer, socket.sender.clone());
             let ended = tokio::select! {
                 biased;
-                ended = acceptor.receive(identity, address, &mut session, &mut stream, &limit) => ended,
+                ended = acceptor.receive(identity, address, &mut socket) => ended,
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
@@ -167,34 +154,23 @@ async fn serve(
         {
             "not ready for a snapshot".to_owned()
         }
-        Lane::Snapshot => {
-            snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
-        }
+        Lane::Snapshot => snapshots::receive(peer, &acceptor.snapshots, &mut socket).await,
         Lane::Forward => {
             let is_member = async || admit(&acceptor.node_status, identity).await.is_ok();
-            acceptor.reporter.gateway.serve_peer(peer, &mut session, &mut stream, is_member).await
+            acceptor.reporter.gateway.serve_peer(peer, &mut socket, is_member).await
         }
-        Lane::Report => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
+        Lane::Report => acceptor.reporter.answer_peer(&mut socket).await,
     };
-    let ended = limit.exceeded().map_or(ended, |bytes| format!("a frame of {bytes} bytes"));
     // Only the end of the Raft lane is news. The other lanes close whenever their work is done,
     // while the peer keeps running.
     let level = if matches!(lane, Lane::Raft) { log::Level::Info } else { log::Level::Debug };
-    log::log!(level, "peer: node {peer} disconnected: {}", plain_end(&ended));
-    let reason = CloseReason { code: CloseCode::Normal, description: Some(ended) };
-    drop(session.close(Some(reason)).await);
+    log::log!(level, "peer: node {peer} disconnected: {ended}");
+    socket.sender.close(Some(1000), &ended).await;
 }
 
 impl Acceptor {
     /// Forwards Raft messages until the connection closes. Returns the reason.
-    async fn receive(
-        &self,
-        mut identity: Peer,
-        from: &str,
-        session: &mut Session,
-        stream: &mut AggregatedMessageStream,
-        limit: &FrameLimit,
-    ) -> String {
+    async fn receive(&self, mut identity: Peer, from: &str, socket: &mut WebSocket) -> String {
         let peer = identity.disk.node;
         let gate = &self.node_status.first_start;
         let received_bytes = self.node_status.peers.traffic.of(peer).received_bytes;
@@ -204,17 +180,9 @@ impl Acceptor {
         let mut reported = Moment(0);
         loop {
             let pause = if judged.is_none() { FIRST_START_POLL_INTERVAL } else { POLL_INTERVAL };
-            let message = std::future::poll_fn(|context| {
-                let before = limit.partial_chunks();
-                let polled = stream.poll_next_unpin(context);
-                if limit.partial_chunks() != before && judged.is_some() {
-                    self.report_bytes(peer, &mut reported);
-                }
-                polled
-            });
-            let next = tokio::time::timeout(pause, message).await;
+            let next = tokio::time::timeout(pause, socket.next()).await;
             if gate.is_closed()
-                && let Ok(Some(Ok(AggregatedMessage::Binary(frame)))) = &next
+                && let Ok(Ok(Incoming::Binary(frame))) = &next
             {
                 gate.overheard(
                     self.node_status.clock.now(),
@@ -229,9 +197,8 @@ impl Acceptor {
             }
             judged = changed;
             let Ok(next) = next else { continue };
-            let Some(message) = next else { return "connection lost".to_owned() };
-            match message {
-                Ok(AggregatedMessage::Binary(frame)) => {
+            match next {
+                Ok(Incoming::Binary(frame)) => {
                     received_bytes.inc_by(frame.len() as u64);
                     match decode_messages(&frame) {
                         // Raft resends dropped messages.
@@ -240,18 +207,18 @@ impl Acceptor {
                         Err(error) => return format!("cannot decode a frame: {error}"),
                     }
                 }
-                Ok(AggregatedMessage::Ping(bytes)) => {
+                Ok(Incoming::Ping(bytes)) => {
                     if let Some(store) = store_in_ping(&bytes) {
                         identity.store = store;
                         continue;
                     }
                     let now = self.node_status.clock.now();
                     self.node_status.peers.duplicates.pinged(now, peer, from);
-                    drop(session.pong(&answer_ping(&self.node_status, peer, &bytes)).await);
+                    drop(socket.sender.pong(&answer_ping(&self.node_status, peer, &bytes)).await);
                 }
-                Ok(AggregatedMessage::Pong(_)) => {}
-                Ok(AggregatedMessage::Text(_)) => return "a text frame".to_owned(),
-                Ok(AggregatedMessage::Close(_)) => return "closed".to_owned(),
+                Ok(Incoming::Part) if judged.is_some() => self.report_bytes(peer, &mut reported),
+                Ok(Incoming::Part | Incoming::Pong) => {}
+                Ok(Incoming::Text(_)) => return "a text frame".to_owned(),
                 Err(error) => return error.to_string(),
             }
         }

@@ -3,11 +3,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::Addr;
-use actix_ws::{AggregatedMessageStream, Session};
 use futures_util::future::try_join;
 use quorate_actors::background::snapshot::SnapshotActor;
 use quorate_actors::messages::{Offered, PieceCame};
-use quorate_actors::runtime::sockets::next_frame;
+use quorate_actors::runtime::sockets::websocket::WebSocket;
 use quorate_core::wire::peer::{SnapshotMessage, decode_snapshot, encode_snapshot};
 use quorate_protocol::types::NodeId;
 use tokio::sync::{mpsc, oneshot};
@@ -17,16 +16,15 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) async fn receive(
     from: NodeId,
     snapshots: &Addr<SnapshotActor>,
-    session: &mut Session,
-    stream: &mut AggregatedMessageStream,
+    socket: &mut WebSocket,
 ) -> String {
     let lane = LANES.fetch_add(1, Ordering::Relaxed);
     // The next piece is read and checked here while the actor stores the one before it.
     let (awaited, mut answers) = mpsc::channel(1);
-    let mut pongs = session.clone();
+    let sender = socket.sender.clone();
     let reading = async {
         while let Ok(permit) = awaited.reserve().await {
-            let bytes = next_frame(&mut pongs, stream).await?;
+            let bytes = socket.next_binary().await.map_err(|ended| ended.to_string())?;
             let message = decode_snapshot(&bytes)
                 .map_err(|error| format!("cannot decode a frame: {error}"))?;
             permit.send(hand_over(from, lane, snapshots, message).ok_or("an unexpected message")?);
@@ -36,7 +34,7 @@ pub(crate) async fn receive(
     let answering = async {
         while let Some(answer) = answers.recv().await {
             let answer = answer.await.map_err(|_| "the node is stopping")?;
-            session.binary(encode_snapshot(&answer)).await.map_err(|_| "closed")?;
+            sender.binary(&encode_snapshot(&answer)).await.map_err(|_| "closed")?;
         }
         Ok(())
     };

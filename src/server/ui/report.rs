@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use actix_ws::{AggregatedMessageStream, Session};
 use quorate_actors::gateway::Gateway;
 use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::runtime::sockets::next_frame;
 use quorate_actors::runtime::sockets::tls::first_end;
+use quorate_actors::runtime::sockets::websocket::WebSocket;
 use quorate_actors::runtime::tasks::{self, OwnThread};
 use quorate_actors::shared::events::Event;
 use quorate_actors::shared::events::timeline::Record;
@@ -158,15 +157,11 @@ impl Reporter {
     }
 
     /// Answers a peer's requests until the connection ends. Returns the reason.
-    pub(crate) async fn answer_peer(
-        &self,
-        session: &mut Session,
-        stream: &mut AggregatedMessageStream,
-    ) -> String {
+    pub(crate) async fn answer_peer(&self, socket: &mut WebSocket) -> String {
         loop {
-            let bytes = match next_frame(session, stream).await {
+            let bytes = match socket.next_binary().await {
                 Ok(bytes) => bytes,
-                Err(why) => return why,
+                Err(ended) => return ended.to_string(),
             };
             let ask = match decode_picture(&bytes) {
                 Ok(ask) => ask,
@@ -175,7 +170,7 @@ impl Reporter {
             let Ok(Some(report)) = self.clone().report_in_background(ask).await else {
                 return "the node is stopping".to_owned();
             };
-            if session.binary(encode_picture(&report)).await.is_err() {
+            if socket.sender.binary(&encode_picture(&report)).await.is_err() {
                 return "closed".to_owned();
             }
         }

@@ -35,7 +35,7 @@ async fn serve(request: HttpRequest, body: web::Payload, api: web::Data<Rc<Api>>
         return overloaded("this node is stopping: nothing was done, use another node");
     }
     if websocket::is_requested(&request) {
-        let upgraded = websocket::serve(api, method, &request, body).await;
+        let upgraded = websocket::serve(api, method, &request).await;
         return upgraded.unwrap_or_else(|error| refusal(&error));
     }
     if request.method() != http::Method::POST {

@@ -1,23 +1,24 @@
 //! Serves any call over a websocket, with one JSON object in each message. The socket closes when
 //! the call ends, and the call ends when the socket closes.
 
+use std::io;
 use std::rc::Rc;
 
-use actix_web::http::header::{SEC_WEBSOCKET_PROTOCOL, UPGRADE};
-use actix_web::{HttpRequest, HttpResponse, web};
-use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, Closed, Item, Session};
+use actix_web::http::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
+use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures_util::stream::{self, LocalBoxStream};
-use futures_util::{StreamExt, TryStreamExt};
-use quorate_actors::client_session_actor::unsent_bytes::UnsentBytes;
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::monitoring::metrics::Timer;
-use quorate_actors::runtime::sockets::websocket_limits::{FrameLimit, guarded};
-use quorate_actors::runtime::tasks;
+use quorate_actors::runtime::sockets::websocket::{Ended, Incoming, Sender, WebSocket};
 use quorate_etcd::{Code, Error, json};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::timeout;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::Data;
 
 use super::{body, credentials, object_splitter, streams};
+use crate::accept::upgrades::{self, Handshake};
 use crate::etcd::call::nearest_code;
 use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
@@ -36,7 +37,6 @@ pub(super) async fn serve(
     api: Rc<Api>,
     method: &Method,
     request: &HttpRequest,
-    body: web::Payload,
 ) -> Result<HttpResponse, Error> {
     let mut credentials = credentials(&api, request)?;
     credentials.token = protocol_token(request).or(credentials.token);
@@ -44,30 +44,39 @@ pub(super) async fn serve(
     let call = method.admit(&api, credentials).await;
     let is_known = call.as_ref().is_ok_and(|call| call.client.caller().is_ok());
     let most = if is_known { api.body_bytes() } else { body::OPEN_BYTES };
-    let limit = FrameLimit::among(most, api.shared.arriving.clone());
-    let invalid = |error| Error::new(Code::InvalidArgument, format!("quorate: {error}"));
-    let body = guarded(request, body, limit.clone()).await.map_err(invalid)?;
-    let (response, socket, input) =
-        actix_ws::handle_with_protocols(request, body, &["Bearer", "bearer"]).map_err(invalid)?;
-    let input = input.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
-    let (sender, mut receiver) = mpsc::channel(1);
+    let invalid = |why| Error::new(Code::InvalidArgument, format!("quorate: {why}"));
+    let handshake = Handshake::of(request).map_err(invalid)?;
+    let arriving = Some(api.shared.arriving.clone());
+    let (to, mut receiver) = mpsc::channel(1);
     let requests = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok);
-    let responses = responses(api, method.handler, call, timer, requests.boxed_local(), &limit);
-    let outbox = UnsentBytes::default();
-    let response = outbox.watch(response);
-    tasks::spawn(async move {
-        tokio::select! {
-            () = read(input, socket.clone(), sender) => {}
-            () = write(responses, socket.clone(), outbox) => {}
-        }
-        let reason = match limit.exceeded() {
-            Some(_) => (CloseCode::Size, body::too_large(most).message).into(),
-            None if limit.crowded() => CloseCode::Again.into(),
-            None => CloseCode::Normal.into(),
-        };
-        drop(socket.close(Some(reason)).await);
-    });
+    let parts = Rc::new(Notify::new());
+    let responses = responses(api, method.handler, call, timer, requests.boxed_local(), &parts);
+    let mut response =
+        upgrades::accept(handshake, most, arriving, async move |socket: WebSocket| {
+            let sender = socket.sender.clone();
+            let ended = tokio::select! {
+                ended = read(socket, to, &parts) => ended.err(),
+                _ = write(responses, &sender) => None,
+            };
+            match ended {
+                Some(Ended::Refused(1009, _)) => {
+                    sender.close(Some(1009), &body::too_large(most).message).await;
+                }
+                Some(Ended::Refused(code, why)) => sender.close(Some(code), &why).await,
+                Some(Ended::Gone | Ended::Closed(_)) | None => sender.close(Some(1000), "").await,
+            }
+        });
+    if let Some(protocol) = bearer_protocol(request) {
+        response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
+    }
     Ok(response)
+}
+
+/// A browser fails the handshake unless the response names one of the protocols that it offered.
+fn bearer_protocol(request: &HttpRequest) -> Option<&'static str> {
+    let lists = request.headers().get_all(SEC_WEBSOCKET_PROTOCOL).filter_map(|it| it.to_str().ok());
+    let mut offered = lists.flat_map(|list| list.split(','));
+    offered.find_map(|offer| ["Bearer", "bearer"].into_iter().find(|it| *it == offer.trim()))
 }
 
 /// Browsers cannot set headers on a websocket, so they offer the protocols `Bearer, TOKEN`.
@@ -84,7 +93,7 @@ fn responses(
     call: Result<Call, Error>,
     timer: Timer,
     mut requests: Messages,
-    limit: &FrameLimit,
+    parts: &Rc<Notify>,
 ) -> LocalBoxStream<'static, ChargedAnswer> {
     match handler {
         Handler::Stream(handler) => {
@@ -96,11 +105,15 @@ fn responses(
             responses.map(move |response| streams::line(&api, response)).boxed_local()
         }
         Handler::Unary(handler) => {
-            let limit = limit.clone();
+            let parts = Rc::clone(parts);
             let answer = async move {
                 let call = call?;
                 call.client.release_slot();
-                let request = limit.unless_silent(body::IDLE_TIMEOUT, requests.try_next()).await;
+                let request = tokio::select! {
+                    biased;
+                    request = requests.try_next() => Some(request),
+                    () = silence(&parts) => None,
+                };
                 let late = || Error::new(Code::InvalidArgument, "quorate: no request arrived");
                 // Further messages are discarded, so that the reader still notices a close.
                 drop(requests);
@@ -122,55 +135,54 @@ fn responses(
     }
 }
 
-async fn read(mut input: AggregatedMessageStream, mut socket: Session, to: mpsc::Sender<Bytes>) {
-    while let Some(Ok(message)) = input.next().await {
-        match message {
-            AggregatedMessage::Text(text) => drop(to.send(text.into_bytes()).await),
-            AggregatedMessage::Binary(bytes) => drop(to.send(bytes).await),
-            AggregatedMessage::Ping(bytes) => drop(socket.pong(&bytes).await),
-            AggregatedMessage::Pong(_) => {}
-            AggregatedMessage::Close(_) => return,
+/// Completes when no part of a message has arrived for a while.
+async fn silence(parts: &Notify) {
+    while timeout(body::IDLE_TIMEOUT, parts.notified()).await.is_ok() {}
+}
+
+async fn read(mut socket: WebSocket, to: mpsc::Sender<Bytes>, parts: &Notify) -> Result<(), Ended> {
+    loop {
+        match socket.next().await? {
+            Incoming::Text(bytes) | Incoming::Binary(bytes) => drop(to.send(bytes).await),
+            Incoming::Ping(bytes) => socket.sender.pong(&bytes).await?,
+            Incoming::Pong => {}
+            Incoming::Part => parts.notify_one(),
         }
     }
 }
 
+/// Responses that are ready together take one system call.
 async fn write(
     mut responses: LocalBoxStream<'static, ChargedAnswer>,
-    mut socket: Session,
-    outbox: UnsentBytes,
-) {
-    while let Some(json) = responses.next().await {
-        if send(json, &mut socket, &outbox).await.is_err() {
-            return;
-        }
+    sender: &Sender,
+) -> io::Result<()> {
+    loop {
+        let next = match responses.next().now_or_never() {
+            Some(next) => next,
+            None => {
+                sender.flush().await?;
+                responses.next().await
+            }
+        };
+        let Some(json) = next else { return sender.flush().await };
+        feed(json, sender).await?;
     }
 }
 
 /// Sends one message. A long one goes in several frames (RFC 6455 §5.4), as the client reads them.
-async fn send(
-    mut json: ChargedAnswer,
-    socket: &mut Session,
-    outbox: &UnsentBytes,
-) -> Result<(), Closed> {
-    let length = json.length();
-    if length <= FRAME_BYTES {
-        let whole = json.piece(length).await.map_err(|_| Closed)?;
-        socket.text(&*String::from_utf8_lossy(whole.trim_ascii_end())).await?;
-        outbox.put(length);
-        outbox.room().await;
-        return Ok(());
+async fn feed(mut json: ChargedAnswer, sender: &Sender) -> io::Result<()> {
+    let most = if json.length() <= FRAME_BYTES { FRAME_BYTES } else { PIECE_BYTES };
+    let mut kind = Data::Text;
+    loop {
+        let piece = json.piece(most).await.map_err(|_| io::ErrorKind::InvalidData)?;
+        let is_last = json.length() == 0;
+        let piece = if is_last { piece.trim_ascii_end() } else { &piece[..] };
+        sender.begin(std::mem::replace(&mut kind, Data::Continue), is_last, piece.len());
+        sender.feed(piece).await?;
+        if is_last {
+            return Ok(());
+        }
+        // The thread looks at its other sockets after each piece.
+        tokio::task::yield_now().await;
     }
-    socket.continuation(Item::FirstText(Bytes::new())).await?;
-    while json.length() > 0 {
-        let piece = json.piece(PIECE_BYTES).await.map_err(|_| Closed)?;
-        let length = piece.len();
-        let frame = match json.length() {
-            0 => Item::Last(piece.slice(..piece.trim_ascii_end().len())),
-            _ => Item::Continue(piece),
-        };
-        socket.continuation(frame).await?;
-        outbox.put(length);
-        outbox.room().await;
-    }
-    Ok(())
 }

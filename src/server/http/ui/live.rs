@@ -5,16 +5,16 @@
 use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use actix_ws::{CloseCode, Message, MessageStream, Session};
-use futures_util::StreamExt;
-use quorate_actors::runtime::tasks;
+use bytes::Bytes;
+use quorate_actors::runtime::sockets::websocket::{Incoming, WebSocket};
 use quorate_actors::shared::jwt;
 use quorate_protocol::wire::client::{ErrorCode, Failure, MemberInfo, Op};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::crowded;
+use crate::accept::upgrades::{self, Handshake};
 use crate::http::{Head, Web, respond};
 use crate::ui::PageUpdates;
 
@@ -32,33 +32,29 @@ struct Greeting {
     token: Option<String>,
 }
 
-pub(super) async fn live(
-    request: HttpRequest,
-    web: web::Data<Web>,
-    body: web::Payload,
-) -> Result<HttpResponse, actix_web::Error> {
-    let (response, session, stream) = match actix_ws::handle(&request, body) {
-        Ok(upgraded) => upgraded,
-        Err(error) => {
-            let failure = Failure::new(ErrorCode::BadRequest, error.to_string());
-            return Ok(respond(Err(failure)));
-        }
+pub(super) async fn live(request: HttpRequest, web: web::Data<Web>) -> HttpResponse {
+    let handshake = match Handshake::of(&request) {
+        Ok(handshake) => handshake,
+        Err(why) => return respond(Err(Failure::new(ErrorCode::BadRequest, why))),
     };
-    tasks::spawn(show(request, web, session, stream.max_frame_size(LONGEST)));
-    Ok(response)
+    upgrades::accept(handshake, LONGEST, None, async move |mut socket: WebSocket| {
+        if let Err(failure) = show(&request, &web, &mut socket).await {
+            drop(socket.sender.text(&refusal(&failure, &[])).await);
+        }
+        socket.sender.close(Some(1000), "").await;
+    })
 }
 
-async fn show(
-    request: HttpRequest,
-    web: web::Data<Web>,
-    mut session: Session,
-    mut stream: MessageStream,
-) {
-    let ended = show_until(&request, &web, &mut session, &mut stream).await;
-    if let Err(failure) = ended {
-        drop(session.text(refusal(&failure, &[])).await);
+/// Waits for a text message, and answers pings meanwhile. Returns `None` after anything else.
+async fn next_text(socket: &mut WebSocket) -> Option<Bytes> {
+    loop {
+        match socket.next().await.ok()? {
+            Incoming::Text(text) => return Some(text),
+            Incoming::Binary(_) => return None,
+            Incoming::Ping(bytes) => socket.sender.pong(&bytes).await.ok()?,
+            Incoming::Pong | Incoming::Part => {}
+        }
     }
-    drop(session.close(Some(CloseCode::Normal.into())).await);
 }
 
 /// The last message to a page that is not served. It may try the `members` instead.
@@ -70,37 +66,27 @@ fn refusal(failure: &Failure, members: &[MemberInfo]) -> String {
     json!({"refused": refused}).to_string()
 }
 
-async fn show_until(
-    request: &HttpRequest,
-    web: &Web,
-    session: &mut Session,
-    stream: &mut MessageStream,
-) -> Result<(), Failure> {
-    let Ok(Some(Ok(Message::Text(first)))) = timeout(TIMEOUT, stream.next()).await else {
+async fn show(request: &HttpRequest, web: &Web, socket: &mut WebSocket) -> Result<(), Failure> {
+    let Ok(Some(first)) = timeout(TIMEOUT, next_text(socket)).await else {
         return Err(Failure::new(ErrorCode::BadRequest, "the first message must carry the token"));
     };
-    let greeting: Greeting = serde_json::from_str(&first)
+    let greeting: Greeting = serde_json::from_slice(&first)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
     let client = web.client_with_token(&Head::of(request), greeting.token.as_deref()).await?;
     client.may(&Op::Status).await?;
     let Some(mut feed) = PageUpdates::open(&web.collector) else {
-        drop(session.text(refusal(&crowded(), &web.gateway.node_status.members())).await);
+        drop(socket.sender.text(&refusal(&crowded(), &web.gateway.node_status.members())).await);
         return Ok(());
     };
     web.collector.await_first_reports(&web.gateway.node_status).await;
     loop {
         client.may(&Op::Status).await?;
         let changes = feed.changes(&web.gateway.node_status).unwrap_or_else(|| json!({}));
-        if session.text(changes.to_string()).await.is_err() {
+        if socket.sender.text(&changes.to_string()).await.is_err() {
             return Ok(());
         }
-        tokio::select! {
-            () = sleep(PAUSE) => {}
-            heard = stream.next() => match heard {
-                Some(Ok(Message::Ping(bytes))) => drop(session.pong(&bytes).await),
-                Some(Ok(Message::Pong(_) | Message::Text(_))) => {}
-                _ => return Ok(()),
-            },
+        if let Ok(None) = timeout(PAUSE, next_text(socket)).await {
+            return Ok(());
         }
     }
 }
