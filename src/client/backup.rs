@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use quorate_net::retry::{Rounds, asks_to_retry};
-use quorate_net::tls;
 use quorate_protocol::client::Learning;
 use quorate_protocol::wire::client::Hello;
 use quorate_state::kv::backup::{Head, Reader};
 use tokio::sync::oneshot;
 
 use crate::cluster_check::ClusterQuestion;
-use crate::download::{NotCopied, NotSent, Request, copy_verified, exact_reader};
+use crate::download::{NotCopied, Request, copy_verified, exact_reader};
 use crate::error::stopped;
+use crate::http::refusal::plain;
+use crate::http::{ask_in_turn, because};
 use crate::last_copy::{Label, set_aside};
 use crate::link::Credentials;
 use crate::token_file::TokenFile;
@@ -179,7 +179,8 @@ impl Saving {
         let dir = dir.ok_or_else(|| io::Error::other("it is not a regular file"))?;
         let mut names = tempfile::Builder::new();
         let mut partial = names.prefix(".quorate-").suffix(".partial").tempfile_in(dir)?;
-        let head = self.ask_in_turn(partial.as_file_mut())?;
+        let ask = |address: &str| self.ask(address, partial.as_file_mut());
+        let head = ask_in_turn(&self.addresses, self.request.patience, ask)?;
         if let Ok(head) = &head {
             partial.as_file().sync_all()?;
             keep_last_copy(&target, head)?;
@@ -187,63 +188,28 @@ impl Saving {
             #[cfg(unix)]
             File::open(dir)?.sync_all()?;
         }
-        Ok(head)
+        Ok(head.map_err(|misses| match misses.refusal() {
+            Some((code @ ErrorCode::Unauthenticated, _)) => {
+                Error::refused(code, "a backup needs a valid token")
+            }
+            Some((code, error)) => Error::refused(code, &plain(error)),
+            None => Error::Unreachable {
+                reason: format!("no node provided a backup ({})", misses.reasons()),
+            },
+        }))
     }
 
-    fn ask_in_turn(&self, file: &mut File) -> io::Result<Result<Head, Error>> {
-        let mut rounds = Rounds::within(self.request.patience);
-        loop {
-            let mut misses = Misses::default();
-            for address in &self.addresses {
-                if let Some(head) = self.ask(address, file, &mut misses)? {
-                    return Ok(Ok(head));
-                }
-            }
-            if misses.refusal.is_some() || !misses.may_pass || !rounds.wait() {
-                let reason = format!("no node provided a backup ({})", misses.reasons.join("; "));
-                return Ok(Err(misses.refusal.unwrap_or(Error::Unreachable { reason })));
-            }
-        }
-    }
-
-    fn ask(&self, address: &str, file: &mut File, misses: &mut Misses) -> io::Result<Option<Head>> {
+    fn ask(&self, address: &str, file: &mut File) -> io::Result<Result<Head, ureq::Error>> {
         file.set_len(0)?;
         file.rewind()?;
         let copy = |body| copy_verified(body, &mut *file, |_, _| ());
         let why = match self.request.send(address).map(copy) {
-            Ok(Ok((head, _))) if head.cluster == self.cluster => return Ok(Some(head)),
+            Ok(Ok((head, _))) if head.cluster == self.cluster => return Ok(Ok(head)),
             Ok(Ok((head, _))) => format!("it belongs to cluster \"{}\"", head.cluster),
             Ok(Err(NotCopied::File(error))) => return Err(error),
             Ok(Err(NotCopied::Damaged(what))) => format!("the backup did not arrive whole: {what}"),
-            Err(NotSent::Unreachable(error)) => tls::plain(&error.into_io()),
-            Err(NotSent::Refused(status, why)) => {
-                let why = why.unwrap_or_else(|| format!("HTTP {status}"));
-                let refusal = || Some(Error::refused(lasting(status)?, &why));
-                misses.refusal = misses.refusal.take().or_else(refusal);
-                misses.may_pass |= asks_to_retry(status);
-                why
-            }
+            Err(error) => return Ok(Err(error)),
         };
-        misses.reasons.push(format!("{address}: {why}"));
-        Ok(None)
-    }
-}
-
-/// Why the nodes of one round sent no backup.
-#[derive(Default)]
-struct Misses {
-    reasons: Vec<String>,
-    /// The first refusal that a retry cannot change.
-    refusal: Option<Error>,
-    /// Whether some node may send a backup after a pause.
-    may_pass: bool,
-}
-
-/// The error code for an HTTP status, if a retry cannot change that refusal.
-fn lasting(status: u16) -> Option<ErrorCode> {
-    match status {
-        401 => Some(ErrorCode::Unauthenticated),
-        403 => Some(ErrorCode::PermissionDenied),
-        _ => None,
+        Ok(Err(because(why)))
     }
 }

@@ -16,8 +16,7 @@ use ureq::Body;
 use ureq::config::{AutoHeaderValue, Config};
 use ureq::http::Response;
 
-/// The most bytes to read of a refusal.
-const REFUSAL_BYTES: u64 = 16 << 10;
+use crate::http::refusal::{message_of, of_status};
 
 /// The bytes of a backup, as they arrive.
 pub type Download = Box<dyn Read + Send>;
@@ -32,15 +31,6 @@ pub struct Request {
     pub patience: Duration,
     /// With `Stale` the node sends its own state, which needs no quorum.
     pub consistency: Consistency,
-}
-
-/// Why a node did not begin to send a backup.
-#[derive(Debug)]
-pub enum NotSent {
-    /// It answered with this HTTP status, and perhaps a reason.
-    Refused(u16, Option<String>),
-    /// It did not answer.
-    Unreachable(ureq::Error),
 }
 
 /// Why a backup was not copied.
@@ -63,7 +53,7 @@ impl Request {
     ///
     /// # Errors
     /// If the node refuses, or does not answer.
-    pub fn send(&self, address: &str) -> Result<Download, NotSent> {
+    pub fn send(&self, address: &str) -> Result<Download, ureq::Error> {
         let is_stale = self.consistency == Consistency::Stale;
         self.send_query(address, if is_stale { "?consistency=stale" } else { "" })
     }
@@ -72,12 +62,11 @@ impl Request {
     ///
     /// # Errors
     /// If the node refuses, or does not answer.
-    pub fn send_query(&self, address: &str, query: &str) -> Result<Download, NotSent> {
-        let answer = self.get(&format!("{address}/v1/backup{query}"));
-        let (head, body) = answer.map_err(NotSent::Unreachable)?.into_parts();
+    pub fn send_query(&self, address: &str, query: &str) -> Result<Download, ureq::Error> {
+        let (head, mut body) = self.get(&format!("{address}/v1/backup{query}"))?.into_parts();
         match head.status.as_u16() {
             200 => Ok(Box::new(body.into_reader())),
-            status => Err(NotSent::Refused(status, reason_in(body))),
+            status => Err(of_status(status, message_of(&mut body))),
         }
     }
 
@@ -153,11 +142,6 @@ pub fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), 
     }
 }
 
-fn reason_in(body: Body) -> Option<String> {
-    let bytes = body.into_with_config().limit(REFUSAL_BYTES).read_to_vec().ok()?;
-    crate::socket::message_of(&bytes)
-}
-
 #[cfg(test)]
 mod tests {
     use std::assert_matches;
@@ -169,7 +153,7 @@ mod tests {
     const BEGUN: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n";
 
     /// Asks a node that sends `answer`, and then stays silent until the client leaves.
-    fn ask(answer: &'static str, patience: Duration) -> Result<Download, NotSent> {
+    fn ask(answer: &'static str, patience: Duration) -> Result<Download, ureq::Error> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("its address").to_string();
         std::thread::spawn(move || {
@@ -186,15 +170,15 @@ mod tests {
     fn a_redirect_is_a_refusal_with_the_nodes_reason() {
         let answer = "HTTP/1.1 307 Temporary Redirect\r\nLocation: /elsewhere\r\n\
                       Content-Length: 16\r\n\r\n{\"message\":\"no\"}";
-        let refusal = ask(answer, Duration::from_secs(60)).err();
-        assert_matches!(refusal, Some(NotSent::Refused(307, Some(why))) if why == "no");
+        let refusal = ask(answer, Duration::from_secs(60)).err().expect("it is not followed");
+        assert_eq!(crate::http::refusal::plain(&refusal), "no (HTTP 307)");
     }
 
     #[test]
     fn a_node_that_falls_silent_ends_the_download() {
         let patience = Duration::from_millis(200);
         let silence = ask("", patience).err();
-        assert_matches!(silence, Some(NotSent::Unreachable(ureq::Error::Timeout(_))));
+        assert_matches!(silence, Some(ureq::Error::Timeout(_)));
         // On a busy machine, even the headers may come too late.
         let body = std::iter::repeat_with(|| ask(BEGUN, patience)).take(100).find_map(Result::ok);
         let error = io::read_to_string(body.expect("the headers")).expect_err("it has no end");

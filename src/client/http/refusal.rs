@@ -82,13 +82,12 @@ pub fn of_status(status: u16, message: Option<String>) -> Error {
     }
 }
 
-fn message_of(body: &mut Body) -> Option<String> {
+pub(crate) fn message_of(body: &mut Body) -> Option<String> {
     let bytes = body.with_config().limit(BODY_BYTES).read_to_vec().ok()?;
     if bytes.starts_with(NOT_READY.as_bytes()) || bytes.starts_with(b"not alive: ") {
         return Some(String::from_utf8_lossy(&bytes).trim_end().to_owned());
     }
-    let json: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
-    Some(json.get("message")?.as_str()?.to_owned())
+    crate::socket::message_of(&bytes)
 }
 
 /// Whether a request that ended with this error may have been executed.

@@ -4,16 +4,15 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_actors::monitoring::client_stats::Order;
+use quorate_client::http::because;
 use quorate_client::http::refusal::{Refusal, leaves_doubt, plain};
 use quorate_server::ui::ClusterTop;
 use ureq::{Agent, RequestBuilder};
 
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::in_turn::{Attempt, ask_in_turn, because};
-use crate::cli::shared::connect::{http_agent, shows_token};
+use crate::cli::shared::connect::{Attempt, first_answer, http_agent, shows_token, url};
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::tls_and_token;
 
 /// The program name under which this command appears in the list of clients.
 const PROGRAM: &str = concat!("quorate-top/", env!("CARGO_PKG_VERSION"));
@@ -77,12 +76,12 @@ impl ReportSource {
         attempt: impl Fn(&mut Self, &str) -> Attempt<T>,
     ) -> Result<T, Failed> {
         let endpoints = self.filter.endpoints.clone();
-        let asked = ask_in_turn(&endpoints, self.timeout, |address| {
+        let asked = first_answer(&endpoints, self.timeout, |address| {
             let place = endpoints.iter().position(|it| it == address).unwrap_or_default();
             Ok(attempt(self, address)?.map(|answer| (place, answer)))
         });
         let (place, answer) =
-            asked?.map_err(|it| it.unanswered(|reasons| format!("no node answers: {reasons}")))?;
+            asked?.map_err(|reasons| Failed::unanswered(format!("no node answers: {reasons}")))?;
         self.filter.endpoints.rotate_left(place);
         Ok(answer)
     }
@@ -91,8 +90,4 @@ impl ReportSource {
         let request = shows_token(request).header("user-agent", PROGRAM);
         request.config().timeout_global(Some(self.timeout)).build()
     }
-}
-
-fn url(address: &str, path: &str) -> String {
-    format!("{}://{address}{path}", tls_and_token::scheme(address))
 }

@@ -9,11 +9,10 @@ use quorate_backup::archive::inspect::{Covered, Summary, inspect};
 use quorate_state::kv::in_words;
 use serde_json::{Value, json};
 
-use super::nodes::{prepared, url};
+use super::nodes::prepared;
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Answer, NodeSurvey, admitted};
-use crate::cli::shared::connect::in_turn::ask_in_turn;
-use crate::cli::shared::connect::{http_agent, run};
+use crate::cli::shared::connect::{first_answer, http_agent, run, url};
 use crate::cli::shared::output::{Failed, exit, print_line};
 
 /// Prints the moments that are covered. Fails if a file is missing, or if `verifies` and one is
@@ -114,6 +113,6 @@ pub(super) fn forget(common: &Common) -> Result<(), Failed> {
 fn forget_at(address: &str, timeout: Duration) -> Result<(), Failed> {
     let request =
         |address: &str| Ok(prepared(http_agent().delete(url(address, "/v1/archives"))).call());
-    let answer = ask_in_turn(&[address.to_owned()], timeout, request)?;
-    answer.map(drop).map_err(|misses| misses.failure(str::to_owned))
+    let answer = first_answer(&[address.to_owned()], timeout, request)?;
+    answer.map(drop).map_err(|reason| Failed::new(exit::UNREACHABLE, "unreachable", reason))
 }

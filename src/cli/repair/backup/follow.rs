@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use quorate_backup::archive::follow::{Archiver, Complaints, Contact, Host, Nodes, Settings};
+use quorate_client::http::because;
 use quorate_core::log_feed::StateStamp;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::Status;
@@ -16,8 +17,7 @@ use signal_hook::flag;
 use super::retry_warnings::RetryWarnings;
 use super::{encryption_keys, nodes};
 use crate::cli::args::{Common, FollowArgs};
-use crate::cli::shared::connect::in_turn::{ask_in_turn, because};
-use crate::cli::shared::connect::{endpoints, http, http_agent};
+use crate::cli::shared::connect::{endpoints, first_answer, http, http_agent};
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::stderr::say;
 
@@ -106,14 +106,15 @@ fn first_mark(
 ) -> Result<(String, StateStamp), Failed> {
     let patience = Duration::from_millis(common.timeout_ms);
     // The archiver retries by itself, and looks for a signal in between.
-    let asked = ask_in_turn(addresses, Duration::ZERO, |address| {
+    let asked = first_answer(addresses, Duration::ZERO, |address| {
         Ok(match nodes::mark(&http_agent(), address, patience) {
             Ok((found, mark)) if found == store => Ok((address.to_owned(), mark)),
             Ok(_) => Err(because("it has another store")),
             Err(error) => Err(error),
         })
     });
-    asked?.map_err(|it| it.failure(|reasons| format!("no node provides its log ({reasons})")))
+    let text = |reasons| format!("no node provides its log ({reasons})");
+    asked?.map_err(|reasons| Failed::new(exit::UNREACHABLE, "unreachable", text(reasons)))
 }
 
 /// A flag that the first signal sets. A second signal ends the process, which is safe for the

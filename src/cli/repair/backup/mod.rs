@@ -23,8 +23,8 @@ use quorate_backup::spool::Spool;
 use quorate_backup::verified_source::{copy_verified, read_head};
 use quorate_backup::{BackupInput, Observer};
 use quorate_client::Consistency;
-use quorate_client::download::{NotCopied, NotSent, Request, exact_reader};
-use quorate_client::http::refusal::of_status;
+use quorate_client::download::{NotCopied, Request, exact_reader};
+use quorate_client::http::because;
 use quorate_client::last_copy::Label;
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{Head, Reader, Writer};
@@ -34,9 +34,9 @@ use serde_json::json;
 use self::earlier_file::Otherwise;
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::in_turn::{ask_in_turn, because};
+use crate::cli::shared::connect::first_answer;
 use crate::cli::shared::out_file::OutFile;
-use crate::cli::shared::output::{Failed, print_line};
+use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::say;
 use crate::cli::shared::tls_and_token;
 
@@ -170,12 +170,12 @@ fn save(
         false => (filter.endpoints.clone(), Consistency::Linearizable, Otherwise::SetAside),
     };
     let patience = Duration::from_millis(common.timeout_ms);
-    let received = ask_in_turn(&addresses, patience, |address| {
+    let received = first_answer(&addresses, patience, |address| {
         let security = tls_and_token::security();
         let token = tls_and_token::token_for(address);
         let body = match (Request { security, token, patience, consistency }).send(address) {
             Ok(body) => body,
-            Err(error) => return Ok(Err(not_sent(error))),
+            Err(error) => return Ok(Err(error)),
         };
         match receive(common, body, &mut out, recipients) {
             Ok((head, spool)) => {
@@ -189,21 +189,14 @@ fn save(
         }
     });
     let advice = if is_stale { "" } else { ". Without a quorum, --stale saves what one node has" };
-    let text = |reasons: &str| {
-        format!("no backup, nothing was saved: no node provided one ({reasons}){advice}")
-    };
-    let (head, spool) = received?.map_err(|misses| misses.failure(text))?;
+    let (head, spool) = received?.map_err(|reasons| {
+        let text =
+            format!("no backup, nothing was saved: no node provided one ({reasons}){advice}");
+        Failed::new(exit::UNREACHABLE, "unreachable", text)
+    })?;
     earlier_file::protect(common, (file, &out), &head, otherwise)?;
     unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
     Ok((out, head))
-}
-
-/// Converts the error, so that it is explained as in the other commands that use HTTP.
-fn not_sent(error: NotSent) -> ureq::Error {
-    match error {
-        NotSent::Refused(status, message) => of_status(status, message),
-        NotSent::Unreachable(error) => error,
-    }
 }
 
 /// Verifies a download and writes it to `out`, in place of any earlier attempt. Bytes in a pipe

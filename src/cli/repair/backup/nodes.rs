@@ -11,9 +11,8 @@ use quorate_core::log_feed::{Excerpt, StateStamp};
 use quorate_protocol::types::{Index, StoreId};
 use ureq::{Agent, RequestBuilder};
 
-use super::not_sent;
 use crate::cli::shared::connect::http::percent;
-use crate::cli::shared::connect::shows_token;
+use crate::cli::shared::connect::{shows_token, url};
 use crate::cli::shared::tls_and_token;
 
 /// An entry may be far larger than a node's usual answer.
@@ -47,7 +46,7 @@ impl Nodes for OverHttp {
             consistency: Consistency::Linearizable,
         };
         let sent = request.send_query(address, &format!("?base_of={}", store.0));
-        Ok(Box::new(sent.map_err(|error| plain(&not_sent(error)))?))
+        Ok(Box::new(sent.map_err(|error| plain(&error))?))
     }
 
     fn report(&self, address: &str, report: &Report<'_>) -> Option<Vec<String>> {
@@ -79,10 +78,6 @@ fn path_of(report: &Report<'_>) -> String {
 
 pub(super) fn prepared<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
     shows_token(request).config().max_redirects(0).timeout_global(Some(ANSWER_TIME)).build()
-}
-
-pub(super) fn url(address: &str, path: &str) -> String {
-    format!("{}://{address}{path}", tls_and_token::scheme(address))
 }
 
 /// The next entries after an index, and the node's present state.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_client::http::NoStore;
 use quorate_core::health::{end_of_copy, names};
 use quorate_net::retry::Rounds;
 use quorate_protocol::types::NodeId;
@@ -9,7 +10,6 @@ use quorate_protocol::wire::client::{DIRECTORY_LOST, MemberInfo, STATE_WRONG, St
 
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Answer, NodeSurvey, admitted};
-use crate::cli::shared::connect::in_turn::NoStore;
 use crate::cli::shared::connect::{endpoints, run};
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::stderr::say;

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use quorate_client::http::refusal::{Refusal, plain};
+use quorate_client::http::{NoStore, because};
 use quorate_protocol::client::{ClusterCheck, HelloDecision};
 use quorate_protocol::wire::client::{ErrorCode, Introduction, Status};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::in_turn::{Attempt, NoStore, because};
-use super::{http_get, target};
+use super::{Attempt, http_get, target};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, warn};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use quorate_client::http::because;
 use quorate_client::http::refusal::leaves_doubt;
 use quorate_net::retry::Rounds;
 use serde::de::DeserializeOwned;
@@ -13,11 +14,9 @@ use ureq::http::Method;
 use ureq::{Agent, RequestBuilder};
 
 use super::cluster_filter::ClusterFilter;
-use super::in_turn::{Attempt, ask_in_turn, because};
-use super::{http_agent, shows_token};
+use super::{Attempt, first_answer, http_agent, shows_token, url};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::tls_and_token;
 
 /// The nodes of the cluster.
 pub(crate) struct HttpNodes {
@@ -88,15 +87,15 @@ impl HttpNodes {
     fn ask<T: DeserializeOwned>(&mut self, query: &str, timeout: Duration) -> Result<T, Failed> {
         let parse =
             |body: Vec<u8>| serde_json::from_slice(&body).map_err(|it| because(it.to_string()));
-        let asked = ask_in_turn(&self.addresses.clone(), timeout, |address| {
+        let asked = first_answer(&self.addresses.clone(), timeout, |address| {
             Ok(self.ask_at(address, query)?.and_then(parse))
         });
-        asked?.map_err(|misses| {
+        asked?.map_err(|reasons| {
             let outcome = match self.method {
                 Method::GET => "Nothing more was read",
                 _ => "Nothing was done",
             };
-            misses.unanswered(|reasons| format!("no node answers: {reasons}. {outcome}"))
+            Failed::unanswered(format!("no node answers: {reasons}. {outcome}"))
         })
     }
 
@@ -105,7 +104,7 @@ impl HttpNodes {
         if let Err(reason) = self.filter.ask_and_admit(address)? {
             return Ok(Err(reason));
         }
-        let url = format!("{}://{address}{query}", tls_and_token::scheme(address));
+        let url = url(address, query);
         let answer = match self.method {
             Method::PUT => self.prepared(self.agent.put(&url)).send_empty(),
             Method::DELETE => self.prepared(self.agent.delete(&url)).call(),

@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::http::refusal::Refusal;
+use quorate_client::http::ask_in_turn;
+use quorate_client::http::refusal::{Refusal, plain};
 use quorate_client::{Builder, Client, Security};
 use quorate_net::tls::Keyring;
 use quorate_net::{EndpointUrl, endpoint_of, without_path};
@@ -32,7 +33,6 @@ use crate::config::address_of;
 mod advice;
 pub(crate) mod cluster_filter;
 pub(crate) mod http;
-pub(crate) mod in_turn;
 pub(crate) mod rival_sources;
 pub(crate) mod short_lived;
 
@@ -202,8 +202,31 @@ pub(crate) fn agent_with(keyring: Option<Arc<Keyring>>, only_tls: bool) -> Agent
 
 /// Builds an authenticated GET request to a node.
 pub fn http_get(address: &str, page: &str) -> RequestBuilder<WithoutBody> {
-    let request = http_agent().get(format!("{}://{address}{page}", tls_and_token::scheme(address)));
-    shows_token(request)
+    shows_token(http_agent().get(url(address, page)))
+}
+
+pub(crate) fn url(address: &str, page: &str) -> String {
+    format!("{}://{address}{page}", tls_and_token::scheme(address))
+}
+
+/// A node's answer, or why the next node is asked. The outer error ends the command.
+pub(crate) type Attempt<T> = Result<Result<T, ureq::Error>, Failed>;
+
+/// The first answer by [`ask_in_turn`], or else the list of reasons. A refusal for good ends the
+/// command.
+pub(crate) fn first_answer<T>(
+    addresses: &[String],
+    timeout: Duration,
+    attempt: impl FnMut(&str) -> Attempt<T>,
+) -> Result<Result<T, String>, Failed> {
+    let asked = ask_in_turn(addresses, timeout, attempt)?;
+    if let Err(misses) = &asked
+        && let Some((code, error)) = misses.refusal()
+    {
+        let wrong_request = || Failed::new(exit::USAGE, code.as_str(), plain(error));
+        return Err(refused(error).unwrap_or_else(wrong_request));
+    }
+    Ok(asked.map_err(|misses| misses.reasons()))
 }
 
 /// Adds this process's token to a request.
