@@ -4,6 +4,9 @@ import { checkNumbers, checkOptions } from "./errors.js";
 import { checkCount, refuseExtraArguments } from "./strict.js";
 import { asBytes } from "./wire.js";
 
+/** Texts such as `$1,000`, for which nobody expects byte order. An empty one is an unset amount. */
+const LIKE_A_NUMBER = /^[^\p{L}\d]*(\d[\d .,_']*(e[+-]?\d+)?[^\p{L}\d]*)?$/iu;
+
 /**
  * @import { Result } from "./results.js"
  * @import { Arguments, Data, Keys } from "./wire.js"
@@ -127,10 +130,11 @@ export class Txn {
       if (isOrdering) return this.#require(key, "number", op, value);
       return this.#require(key, "value", op, asBytes(String(BigInt(value))));
     }
-    if (isOrdering && typeof value === "string" && /^[+-]?\d+$/.test(value)) {
-      const bytes = `new TextEncoder().encode("${value}")`;
-      const forms = `pass ${BigInt(value)} to compare numbers, or ${bytes} to compare bytes`;
-      throw new TypeError(`"${value}" with ${op} is ambiguous: ${forms}`);
+    if (isOrdering && typeof value === "string" && LIKE_A_NUMBER.test(value)) {
+      const text = JSON.stringify(value);
+      const bytes = `new TextEncoder().encode(${text})`;
+      const forms = `pass an integer to compare numbers, or ${bytes} to compare bytes`;
+      throw new TypeError(`${text} with ${op} is ambiguous: ${forms}`);
     }
     return this.#require(key, "value", op, asBytes(value));
   }

@@ -106,7 +106,10 @@ test("integers in conditions compare as numbers, and digits in text are refused"
   };
   assert.deepEqual([await holds(50, ">"), await holds(50n, "<")], [false, true]);
   assert.deepEqual([await holds(9), await holds(Buffer.from("50"), ">")], [true, true]);
-  await assert.rejects(holds("50", ">"), /pass 50 to compare numbers/);
+  assert.deepEqual([await holds("2027-01-08", ">"), await holds("é", "<")], [true, true]);
+  for (const text of ["50", "50.00", " -50\n", "$1,000", "1e3", ""]) {
+    await assert.rejects(holds(text, ">"), /pass an integer to compare numbers/);
+  }
   await assert.rejects(holds(NaN, ">"), TypeError);
 });
 

@@ -28,6 +28,7 @@ class Block:
         """Set while the lock is held."""
         self._is_with = is_with
         self._has_ended = False
+        self._was_held = False
         self._stays_lost = False
         self._is_left_elsewhere = False
 
@@ -40,27 +41,34 @@ class Block:
 
     def enter(self) -> Block:
         """Make the calling task or thread a part of it."""
-        BLOCKS.set((*filter(self._is_inside, BLOCKS.get()), self))
+        outer = (block for block in _current_blocks() if not block._has_ended or block._stays_lost)
+        BLOCKS.set((*outer, self))
         return self
 
-    def _is_inside(self, outer: Block) -> bool:
-        if outer._has_ended:
-            return outer._stays_lost
-        # A program may ask for a lost lock again without releasing it first.
+    def _replaces(self, outer: Block) -> bool:
+        """A program may ask for a lock again without releasing it, even before a loss is known."""
         is_same_lock = outer.session is self.session and outer.name == self.name
-        return outer._is_with or not (is_same_lock and outer.is_lost)
+        return is_same_lock and not outer._is_with and (self._was_held or not self._has_ended)
 
     def leave(self) -> None:
         """Take the calling task or thread out of it."""
         # The thread of a pool that has entered it cannot be taken out, but must write again.
         self._is_left_elsewhere = self not in BLOCKS.get()
-        BLOCKS.set(tuple(block for block in BLOCKS.get() if block is not self))
+        BLOCKS.set(tuple(block for block in _current_blocks() if block is not self))
 
     def end(self, *, was_lost: bool = False) -> None:
         """Note that the lock is not held. Tasks that outlive a lost `with` may never write."""
         self._stays_lost = was_lost and self._is_with and not self._is_left_elsewhere
+        self._was_held |= self.place is not None
         self._has_ended = True
         self.place = None
+
+
+def _current_blocks() -> list[Block]:
+    blocks: list[Block] = []
+    for inner in BLOCKS.get():
+        blocks = [*(outer for outer in blocks if not inner._replaces(outer)), inner]
+    return blocks
 
 
 def refusal_of(blocks: tuple[Block, ...]) -> Lost | None:
@@ -73,7 +81,7 @@ def refusal_of(blocks: tuple[Block, ...]) -> Lost | None:
 
 def checked_blocks(session: object) -> tuple[Block, ...]:
     """Return the caller's blocks of a session. Raise `Lost` if one has lost its lock."""
-    blocks = tuple(block for block in BLOCKS.get() if block.session is session)
+    blocks = tuple(block for block in _current_blocks() if block.session is session)
     if refusal := refusal_of(blocks):
         raise refusal
     return blocks

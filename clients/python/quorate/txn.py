@@ -8,6 +8,9 @@ from typing import Any, Protocol
 
 from .wire import Arguments, Data, Entry, Value, as_bytes, as_number, as_value, keys_to_delete
 
+LIKE_A_NUMBER = re.compile(r"\W*(\d[\d .,_']*(e[+-]?\d+)?\W*)?", re.IGNORECASE)
+"""Texts such as `$1,000`, for which nobody expects byte order. An empty one is an unset amount."""
+
 
 class Held(Protocol):
     """A lock, a leadership or an item, of either client."""
@@ -48,10 +51,10 @@ class Txn:
         """
         if op in ("<", ">") and isinstance(value, int):
             return self._if(key, "number", op, as_number("value", value))
-        if op in ("<", ">") and isinstance(value, str) and re.fullmatch("[+-]?[0-9]+", value):
+        if op in ("<", ">") and isinstance(value, str) and LIKE_A_NUMBER.fullmatch(value):
             raise ValueError(
-                f'"{value}" with `{op}` is ambiguous: '
-                f'pass {int(value)} to compare numbers, or b"{value}" to compare bytes'
+                f"{value!r} with `{op}` is ambiguous: "
+                f"pass an integer to compare numbers, or {value.encode()!r} to compare bytes"
             )
         return self._if(key, "value", op, as_value(value))
 

@@ -79,6 +79,30 @@ async def test_a_lost_lock_from_acquire_refuses_writes_until_released_or_taken(e
         assert await db.put("a", "")
 
 
+async def test_a_loss_that_is_noticed_while_the_lock_is_asked_for_again_refuses_nothing(endpoints):
+    async with quorate.connect(endpoints) as db:
+        first, again = db.lock("again"), db.lock("again")
+        await first.acquire()
+        asking = again.acquire()
+        await db.delete(first.key)
+        await first.lost()
+        assert await asking
+        await again.release()
+        assert await db.put("a", "")
+
+
+async def test_a_failed_attempt_of_another_object_leaves_a_lost_lock_lost(endpoints):
+    async with quorate.connect(endpoints) as db, quorate.connect(endpoints) as other:
+        lock = db.lock("retried")
+        await lock.acquire()
+        await other.delete(lock.key)
+        await lock.lost()
+        async with other.lock("retried"):
+            assert not await db.lock("retried").try_acquire()
+            with pytest.raises(Lost):
+                await db.put("a", "")
+
+
 def test_a_thread_writes_again_after_another_has_left_its_block(endpoints):
     with sync.connect(endpoints) as db, ThreadPoolExecutor(1) as pool:
         lock = pool.submit(db.lock("handed over").__enter__).result()

@@ -50,8 +50,10 @@ def test_integers_in_conditions_compare_as_numbers_and_digits_in_text_are_refuse
         db.put("ann", 9)
         assert not db.transaction(Txn().if_value("ann", 50, ">"))
         assert db.transaction(Txn().if_value("ann", 50, "<").if_value("ann", b"50", ">"))
-        with pytest.raises(ValueError, match='pass 50 to compare numbers, or b"50"'):
-            Txn().if_value("ann", "50", ">")
+        assert db.transaction(Txn().if_value("ann", "2027-01-08 10:00", ">"))
+        for text in ("50", "50.00", " -50\n", "$1,000", "1e3", ""):
+            with pytest.raises(ValueError, match="pass an integer to compare numbers, or b'"):
+                Txn().if_value("ann", text, ">")
 
 
 def test_a_delete_needs_bounds_or_an_explicit_word(quorate_cluster):
