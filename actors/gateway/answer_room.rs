@@ -84,7 +84,7 @@ impl Client {
         let had_slot = self.permits.release_for_wait();
         let waiting = self.account().charge(Purpose::Requests, WAITING_BYTES);
         if had_slot && !self.account().has_room_for(Purpose::Requests) {
-            return Err(self.gateway.budgets.lists.refusal());
+            return Err(self.gateway.budgets.memory().refusal());
         }
         let purpose = Purpose::of_list(self.reserved_bytes() + bytes as u64);
         self.wait_for_room(purpose, || self.try_reserve(bytes, true)).await?;

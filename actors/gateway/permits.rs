@@ -31,7 +31,6 @@ pub(super) struct Permits {
     large_request: RefCell<Option<Turn>>,
     decoded: RefCell<Option<Turn>>,
     large_read: RefCell<Option<Turn>>,
-    list: RefCell<Option<Turn>>,
     /// The memory of the request. Unlike a turn, it stays for as long as the client does.
     pub(super) request: RefCell<Option<Charge>>,
     /// The memory of the answer's entries, until the answer has its own charge.
@@ -45,10 +44,9 @@ pub(super) struct Permits {
 }
 
 impl Permits {
-    /// Gives back what a call does not need while it waits for room. Returns whether that includes
-    /// its slot, which it can take again only if it has no later turn, and may be refused.
+    /// Gives the slot back while a call waits for room, and returns whether it has. A call can take
+    /// its slot again only if it has no later turn, and may be refused.
     pub(super) fn release_for_wait(&self) -> bool {
-        self.list.take();
         let later = [&self.large_request, &self.decoded, &self.large_read];
         let has_later = later.iter().any(|turn| turn.borrow().is_some());
         !has_later && !self.is_committed.get() && self.slot.take().is_some()
@@ -91,16 +89,16 @@ impl Client {
         purpose: Purpose,
         has_room: impl Fn() -> bool,
     ) -> Result<(), Failure> {
-        let lists = &self.gateway.budgets.lists;
+        let memory = self.gateway.budgets.memory();
         if self.permits.has_left.get() {
-            return Err(lists.overloaded());
+            return Err(memory.overloaded());
         }
         let account = self.account();
         let max_wait = self.max_wait();
         tokio::select! {
             () = self.waiting(account.wait_in_line(purpose, has_room)) => Ok(()),
-            () = self.permits.left.notified() => Err(lists.overloaded()),
-            () = sleep(max_wait.unwrap_or_default()), if max_wait.is_some() => Err(lists.refusal()),
+            () = self.permits.left.notified() => Err(memory.overloaded()),
+            () = sleep(max_wait.unwrap_or_default()), if max_wait.is_some() => Err(memory.refusal()),
         }
     }
 
@@ -204,35 +202,26 @@ impl Client {
     /// Waits until the client may hold several ranges in memory. Returns at once if it already has
     /// that turn.
     pub(super) async fn take_large_read(&self) -> Result<(), Failure> {
-        // Give the list's turn back first, because budgets must be taken in order. The next range
-        // takes a new turn for its own size.
-        self.permits.list.take();
         self.keep(&self.permits.large_read, &self.gateway.budgets.large_reads, 1).await
     }
 
-    /// Waits until the client may hold a list of this many bytes, and the node has memory for it. It
-    /// needs no second turn if it has one for a list.
+    /// Waits until the client may hold a list of this many bytes, and the node has memory for it.
     pub(super) async fn take_list(&self, bytes: usize) -> Result<(), Failure> {
-        let lists = &self.gateway.budgets.lists;
+        let memory = self.gateway.budgets.memory();
         self.reserve(bytes).await?;
-        self.keep(&self.permits.list, lists, bytes).await?;
         // A list may be as large as the data, and is built faster than a shortage would be noticed.
         let end = Instant::now() + TIMEOUT;
         while !self.gateway.node_status.pool().take_headroom(bytes as u64) {
             if Instant::now() >= end || self.permits.has_left.get() {
-                return if self.permits.is_committed.get() { Ok(()) } else { Err(lists.refusal()) };
+                return if self.permits.is_committed.get() {
+                    Ok(())
+                } else {
+                    Err(memory.refusal())
+                };
             }
             sleep(HEADROOM_INTERVAL).await;
         }
         Ok(())
-    }
-
-    /// Like [`Self::take_list`], but returns false instead of waiting.
-    pub(super) fn take_list_now(&self, bytes: usize) -> bool {
-        let take = || self.gateway.budgets.lists.take_now(self.owner(), bytes);
-        let turn = self.permits.list.take().or_else(take).filter(|_| self.reserve_now(bytes));
-        self.permits.list.replace(turn);
-        self.permits.list.borrow().is_some()
     }
 
     /// Ends a read or a write. A call with a slot keeps its room until it has its answer. A call
@@ -245,10 +234,9 @@ impl Client {
 
     /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
-        let Permits { slot, large_request, decoded, large_read, list, reserved, .. } =
-            &self.permits;
+        let Permits { slot, large_request, decoded, large_read, reserved, .. } = &self.permits;
         reserved.take();
-        for turn in [slot, large_request, decoded, large_read, list] {
+        for turn in [slot, large_request, decoded, large_read] {
             turn.take();
         }
     }

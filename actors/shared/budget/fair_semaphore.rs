@@ -38,15 +38,7 @@ impl Budget {
     /// Creates a budget of `total`, for which about `most_waiting` callers may wait.
     #[must_use]
     pub fn new(total: usize, most_waiting: usize, setting: &'static str) -> Self {
-        Self::of(total, total.div_ceil(4), most_waiting, setting)
-    }
-
-    /// Like [`Self::new`], but amounts count up to `largest`, which must be at most half of `total`.
-    pub(super) fn with_largest(total: usize, largest: usize, setting: &'static str) -> Self {
-        Self::of(total, largest, usize::MAX, setting)
-    }
-
-    fn of(total: usize, largest: usize, most_waiting: usize, setting: &'static str) -> Self {
+        let largest = total.div_ceil(4);
         let accounts = Mutex::new(Accounts::of(total));
         let refusals = Repeated::default();
         Self(Arc::new(Inner { largest, most_waiting, setting, accounts, refusals }))
@@ -56,8 +48,7 @@ impl Budget {
         Turn { budget: self.clone(), owner, amount }
     }
 
-    /// Waits for a turn. A large amount is capped, by default at a quarter of the total, so that it
-    /// always fits.
+    /// Waits for a turn. A large amount is capped at a quarter of the total, so that it always fits.
     ///
     /// # Errors
     /// If too many callers wait, and this connection has its share of them.

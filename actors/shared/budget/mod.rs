@@ -69,8 +69,6 @@ pub struct Budgets {
     pub(crate) decoded: Budget,
     /// Transactions that hold large ranges.
     pub(crate) large_reads: Budget,
-    /// The memory for the entries of long ranges, while they are read.
-    pub(crate) lists: Budget,
     /// The threads that read large ranges.
     pub(crate) readers: Budget,
     /// The bytes that long writes touch in the state machine, until they are answered.
@@ -99,17 +97,16 @@ impl Budgets {
             requests: of(bytes, "limits.arriving_bytes"),
             decoded: of(queues.list_bytes / 2, "runtime.memory_bytes"),
             large_reads: of(LARGE_READS, "limits.http_requests"),
-            // A list of the whole store may exceed any budget, so two such lists never run together.
-            lists: Budget::with_largest(
-                queues.list_bytes,
-                queues.list_bytes / 5 * 2,
-                "runtime.memory_bytes",
-            ),
             readers: of(LARGE_READS, "limits.http_requests"),
             long_writes: of(4 * LONG_WRITE_BYTES, "limits.http_requests"),
             loads: of(queues.list_bytes, "runtime.memory_bytes"),
             shared_events: Shares::of(bytes),
         }
+    }
+
+    /// The budget whose refusals name the node's memory, for calls that find no room in the pool.
+    pub(crate) fn memory(&self) -> &Budget {
+        &self.decoded
     }
 
     /// The right to keep this many bytes of encoded events for several streams, if there is room.
