@@ -35,7 +35,7 @@ pub(in crate::etcd) struct HealthCheckResponse {
 
 /// The last status and its time. Each watcher holds a clone, so one check serves them all.
 #[derive(Clone, Default)]
-pub(super) struct Watchers(Arc<Mutex<Option<(i32, Instant)>>>);
+pub(in crate::etcd) struct Watchers(Arc<Mutex<Option<(i32, Instant)>>>);
 
 impl Watchers {
     async fn status(&self, api: &Api) -> i32 {
@@ -72,10 +72,11 @@ pub(in crate::etcd) async fn check(
 /// This call needs no token, so it has its own limit, and takes no slot away from other calls.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messages) -> Responses {
     call.client.release_slot();
-    if Arc::strong_count(&call.api.shared.grpc.health.0) > call.api.settings.queues.connections {
+    if Arc::strong_count(&call.api.shared.health_watchers.0) > call.api.settings.queues.connections
+    {
         return stream::once(ready(Err(Error::TOO_MANY_REQUESTS))).boxed_local();
     }
-    let watchers = call.api.shared.grpc.health.clone();
+    let watchers = call.api.shared.health_watchers.clone();
     let changes = async move {
         let request = requests.try_next().await?.unwrap_or_default();
         let is_known = encoding.decode::<HealthCheckRequest>(request)?.service.is_empty();

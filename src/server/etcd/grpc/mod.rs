@@ -3,8 +3,6 @@
 //! One task serves a connection and all its calls. Requests that arrive in one read are therefore
 //! proposed together, and responses that are ready together leave in one write.
 
-use std::sync::atomic::AtomicUsize;
-
 mod batched_writes;
 mod connection;
 pub(crate) mod framing;
@@ -27,11 +25,3 @@ mod unsent_responses;
 
 pub(crate) use connection::serve;
 pub(crate) use non_grpc_requests::WebServer;
-
-/// What all gRPC connections of a node share.
-#[derive(Default)]
-pub(super) struct Common {
-    /// See [`unread_requests::Unread`].
-    unread_requests: AtomicUsize,
-    health: health::Watchers,
-}

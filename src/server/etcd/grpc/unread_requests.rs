@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use quorate_actors::shared::budget::{Account, Charge, Purpose};
 use quorate_etcd::Error;
@@ -55,27 +54,20 @@ impl Intake {
         self.unread.get().saturating_mul(STREAM_WINDOW).saturating_add(CONNECTION_WINDOW).min(most)
     }
 
-    /// Counts a request of up to `length` bytes as unread. Fails if this connection has more unread
-    /// requests than the node has room left for.
+    /// Counts a request of up to `length` bytes as unread. Fails if this connection has other unread
+    /// requests, and holds more than the node has room left for.
     pub(super) fn leave_unread(&self, length: usize) -> Result<Unread<'_>, Error> {
-        let queues = &self.api.settings.queues;
-        let most = (2 * queues.arriving_bytes / u64::from(STREAM_WINDOW)).max(1_024);
-        let all = self.api.shared.grpc.unread_requests.fetch_add(1, Ordering::Relaxed) as u64;
-        let own = u64::from(self.unread.replace(self.unread.get() + 1));
-        let has_room = all + own < most && self.account.has_room_for(Purpose::Requests);
-        let bytes = length.min(STREAM_WINDOW as usize) + CALL_BYTES;
-        let unread =
-            Unread { intake: self, _memory: self.account.charge(Purpose::Requests, bytes as u64) };
-        if own > 0 && !has_room {
+        if self.unread.get() > 0 && !self.account.has_room_for(Purpose::Requests) {
             return Err(self.api.gateway.budgets.requests.refusal().into());
         }
-        Ok(unread)
+        self.unread.update(|unread| unread + 1);
+        let bytes = length.min(STREAM_WINDOW as usize) + CALL_BYTES;
+        Ok(Unread { intake: self, _memory: self.account.charge(Purpose::Requests, bytes as u64) })
     }
 }
 
 impl Drop for Unread<'_> {
     fn drop(&mut self) {
         self.intake.unread.update(|unread| unread - 1);
-        self.intake.api.shared.grpc.unread_requests.fetch_sub(1, Ordering::Relaxed);
     }
 }
