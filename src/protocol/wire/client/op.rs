@@ -35,7 +35,7 @@
 //! 10. **Documentation.** Describe the operation in `docs/reference/protocol.md`; a test checks for it.
 //!
 //! An operation on several keys, such as a rename, should follow `delete_range` instead.
-//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights.rs`, and save
+//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in step 3, and save
 //! them in `write_within` (`src/state/kv/executor/transaction_run.rs`), or a failed transaction will not
 //! restore them.
 
