@@ -239,6 +239,19 @@ pub fn is_due(wanted: &Retention, size: u64, history: &Reach) -> bool {
         || differs(removal_bytes, wanted.removal_bytes)
 }
 
+/// Whether a leader should empty the history of a store at `revision`. A compaction keeps the changes
+/// of its own revision, with all values that they deleted. If that is the newest revision and the disk
+/// has no room for them, no further compaction could free it, since a full disk takes no new revision.
+#[must_use]
+pub fn must_empty_history(wanted: &Retention, revision: u64, history: &Reach) -> bool {
+    /// Less would not help a full disk.
+    const LEAST_BYTES: u64 = 1 << 20;
+    let is_limited_by_disk = wanted.removal_bytes < wanted.quota_bytes;
+    is_limited_by_disk
+        && history.compacted == revision
+        && history.bytes > wanted.removal_bytes.max(LEAST_BYTES)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,6 +276,20 @@ mod tests {
 
     fn three() -> Membership {
         Membership::of((1..=3).map(|id| Member::voter(NodeId(id), "", "")).collect())
+    }
+
+    #[test]
+    fn the_history_is_emptied_only_if_a_compaction_of_all_leaves_more_than_the_disk_has_room_for() {
+        let empties = |history_disk_bytes, compacted, bytes| {
+            let known =
+                Capacities::new(NodeId(1), Capacity { history_disk_bytes, ..of(GIB) }, DEFAULTS);
+            let history = Reach { compacted, bytes, ..Reach::default() };
+            must_empty_history(&known.wanted(&three(), &history), 7, &history)
+        };
+        assert!(empties(0, 7, GIB / 20));
+        assert!(!empties(0, 6, GIB / 20), "the newest revision is not compacted");
+        assert!(!empties(GIB / 10, 7, GIB / 20) && !empties(99 * GIB, 7, 2 * GIB));
+        assert!(!empties(0, 7, 1_000));
     }
 
     #[test]

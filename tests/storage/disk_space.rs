@@ -249,7 +249,6 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
         );
         let (mut cluster, small) = one_on_a_small_disk(120 * MIB, &more);
         let client = cluster.client().await;
-        client.put("small", "1").await.unwrap();
         for number in 0..200 {
             client.put(format!("key/{number}"), vec![b'v'; 100_000]).await.unwrap();
         }
@@ -271,7 +270,6 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
         }
 
         cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
-        cluster.quorate(&["del", "small"]).success();
         let revision = cluster.client().await.get("key/0").await.unwrap().revision;
         cluster.quorate(&["compact", &revision.to_string()]).success();
         // The history shrinks a moment after the compaction.
@@ -289,11 +287,10 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn deleting_all_keys_on_a_full_disk_lets_writes_resume_with_the_default_settings() {
-    for disk_mib in [310, 330, 390] {
+    for disk_mib in [296, 310, 330, 390] {
         let more = format!("min_free_bytes = {}\n", 256 * MIB);
         let (mut cluster, _small) = one_on_a_small_disk(disk_mib * MIB, &more);
         let client = cluster.client().await;
-        client.put("small", "1").await.unwrap();
         let mut number = 0;
         while refused(&client, put_bytes(format!("key/{number}"), 100_000)).await.is_none() {
             number += 1;
@@ -301,9 +298,7 @@ async fn deleting_all_keys_on_a_full_disk_lets_writes_resume_with_the_default_se
         assert!(number > 100, "refused after {number} writes already");
 
         cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
-        cluster.quorate(&["del", "small"]).success();
-        let revision = client.get("key/0").await.unwrap().revision;
-        cluster.quorate(&["compact", &revision.to_string()]).success();
+        compact_all(&cluster, &client).await;
         until_writes_are_taken(&client).await;
         cluster.restart_all();
         cluster.leader().await;
@@ -376,7 +371,6 @@ async fn an_emptied_store_gives_back_its_files_with_less_than_half_of_the_limit_
     let more = format!("min_free_bytes = {}\n", 64 * MIB);
     let (cluster, small) = one_on_a_small_disk(300 * MIB, &more);
     let client = cluster.client().await;
-    client.put("small", "1").await.unwrap();
     for number in 0..100 {
         client.put(format!("key/{number}"), vec![b'v'; 900_000]).await.unwrap();
     }
@@ -384,7 +378,6 @@ async fn an_emptied_store_gives_back_its_files_with_less_than_half_of_the_limit_
     small.fill(24 * MIB);
 
     cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
-    client.delete("small").await.unwrap();
     compact_all(&cluster, &client).await;
     until_writes_are_taken(&client).await;
 }

@@ -213,7 +213,7 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.min_free_bytes",
         int(256 * MIB, 0, u64::MAX, "bytes"),
-        "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is an eighth above this value. Leave room for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. Few free inodes have the same effect. With 0, writes are never refused and a full disk stops the node.",
+        "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is up to an eighth above this value. Leave room for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. Few free inodes have the same effect. With 0, writes are never refused and a full disk stops the node.",
     ),
     key(
         "storage.allow_tmpfs",

@@ -56,7 +56,8 @@ impl SetupEntries {
         }
     }
 
-    /// Proposes the limits that follow from the members' capacities, if the store needs them.
+    /// Proposes the limits that follow from the members' capacities, if the store needs them. Also
+    /// empties a compacted history for which a disk has no room.
     pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut RaftWithRequests<H>) {
         let is_awaited =
             self.retention_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_TIMEOUT);
@@ -70,6 +71,13 @@ impl SetupEntries {
         let command = Command::Retain(wanted);
         if capacity::is_due(&wanted, summary.size_bytes, &history) {
             self.retention_proposed = propose(&command, raft).then_some(raft.now);
+        } else if capacity::must_empty_history(&wanted, summary.revision, &history) {
+            // A history that was disabled begins empty. If Raft takes only the first of these entries,
+            // `found_store` proposes the second again.
+            let stores_prefixes = history.stores_prefixes || raft.shared.members_reach(V0_9);
+            let mut keep = |bytes| propose(&Command::KeepHistory { bytes, stores_prefixes }, raft);
+            let is_proposed = keep(0) && keep(self.config.history_bytes);
+            self.retention_proposed = is_proposed.then_some(raft.now);
         }
     }
 

@@ -57,6 +57,8 @@ pub struct Space {
     pub(crate) snapshot_awaits_room: AtomicBool,
     /// Writes are refused below this many free bytes; 0 disables the check.
     least: u64,
+    /// The size of the state at the last measurement; `u64::MAX` before the first.
+    state_bytes: AtomicU64,
     /// The free bytes at the last measurement; `u64::MAX` before the first.
     measured_free: AtomicU64,
     /// Bytes of the log on disk.
@@ -86,6 +88,7 @@ impl Space {
             waste: Waste::default(),
             snapshot_awaits_room: AtomicBool::new(false),
             least,
+            state_bytes: AtomicU64::new(u64::MAX),
             measured_free: AtomicU64::new(u64::MAX),
             log_bytes: AtomicU64::new(0),
             checkpoint_bytes: AtomicU64::new(0),
@@ -177,9 +180,10 @@ impl Space {
         }
     }
 
-    /// The free space that clears the alarm: an eighth above the threshold, to avoid flapping.
+    /// The free space that clears the alarm: an eighth above the threshold, to avoid flapping. But the
+    /// margin is never more than deleting all keys could free.
     fn enough(&self) -> u64 {
-        self.least.saturating_add(self.least / 8)
+        self.least.saturating_add(self.state_bytes.load(Ordering::Relaxed).min(self.least / 8))
     }
 
     /// Raises the alarm if space is low, and returns its state. Only a measurement clears it.
@@ -277,6 +281,7 @@ impl NodeStatus {
     fn measure_values(&self) {
         let applied = self.shared.applied_summary();
         let state_bytes = applied.summary.state_bytes;
+        self.space.state_bytes.store(state_bytes, Ordering::Relaxed);
         let history_disk_bytes = self.space.history_room(state_bytes);
         self.shared.change_capacities(|all| {
             all.learn(self.node(), Capacity { history_disk_bytes, ..all.own() });

@@ -42,6 +42,18 @@ fn an_alarm_begins_below_the_bound_and_ends_an_eighth_above_it() {
 }
 
 #[test]
+fn the_alarm_of_an_emptied_store_ends_at_the_bound() {
+    let space = gauge(800);
+    for (state_bytes, free, low) in
+        [(500, 799, true), (30, 829, true), (0, 799, true), (0, 800, false)]
+    {
+        space.state_bytes.store(state_bytes, Ordering::Relaxed);
+        space.found(free, 0);
+        assert_eq!(space.is_low(0), low, "{free}");
+    }
+}
+
+#[test]
 fn what_the_log_grows_between_two_looks_counts_as_used() {
     let space = gauge(800);
     space.found(1_000, 50);
