@@ -3,14 +3,13 @@
 use std::future::Future;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{EventKind, Watch, Watched};
+use quorate_protocol::wire::client::{EventKind, Watch, Watched, with_slots};
 
 use crate::lease::{Lease, Lost};
 use crate::lease_deadline::LeaseDeadline;
 use crate::owned_task::Task;
 use crate::runtime::{sleep, timeout};
 use crate::wait_limits::{PAUSE, RELEASE_WAIT, is_temporary};
-use crate::wait_queue::with_slots;
 use crate::{Client, Committed, Error, Txn, clock};
 
 /// Why work that needs a lock did not start or did not finish.

@@ -11,8 +11,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::is_wait_queue_key;
 use quorate_protocol::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
+use quorate_protocol::wire::client::{is_wait_queue_key, name_and_slots, with_slots};
 
 use crate::lease::{is_gone, too_slow};
 use crate::lock_guard::Held;
@@ -27,9 +27,6 @@ const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
 
 /// The number of hex digits of the lease number at the end of a key.
 const NUMBER: usize = 16;
-
-/// Precedes the number of slots and a closing bracket at the end of a value.
-const SLOTS_MARK: &str = " [quorate-slots=";
 
 /// A client that holds or waits for a lock or a leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -270,27 +267,6 @@ fn ahead<'a>(queue: &'a [KeyValue], held: &Held) -> Option<&'a [KeyValue]> {
 /// Whether a contender with that many slots may hold the lock beside those ahead of it.
 fn has_room(ahead: &[KeyValue], slots: usize) -> bool {
     ahead.len() < slots && ahead.iter().all(|it| name_and_slots(&it.key, &it.value).1 == slots)
-}
-
-/// The value to store for a contender. A name that looks like a semaphore's is marked too.
-pub(crate) fn with_slots(key: &[u8], name: &[u8], slots: usize) -> Vec<u8> {
-    if slots == 1 && name_and_slots(key, name).0 == name {
-        return name.to_vec();
-    }
-    [name, format!("{SLOTS_MARK}{slots}]").as_bytes()].concat()
-}
-
-/// The reverse of [`with_slots`]. Only locks have slots.
-fn name_and_slots<'a>(key: &[u8], value: &'a [u8]) -> (&'a [u8], usize) {
-    let split = || {
-        let marked = value.strip_suffix(b"]").filter(|_| key.starts_with(b"lock/"))?;
-        let (start, digits) = marked.split_at(marked.iter().rposition(|byte| *byte == b'=')? + 1);
-        Some((
-            start.strip_suffix(SLOTS_MARK.as_bytes())?,
-            str::from_utf8(digits).ok()?.parse().ok()?,
-        ))
-    };
-    split().unwrap_or((value, 1))
 }
 
 /// Selects and sorts the queue's entries. Longer keys belong to a nested name, such as `a/b` under

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure, shortened};
 use quorate_state::kv::copy::is_copying;
 use quorate_state::kv::is_reused_id;
 
@@ -20,9 +20,9 @@ pub struct Error {
 }
 
 impl Error {
-    /// An error with a text of its own.
+    /// An error with a text of its own, which is [`shortened`].
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: shortened(&message.into()).into_owned().into() }
     }
 
     /// The node's own error code, if the translation of a [`Failure`] has appended it.

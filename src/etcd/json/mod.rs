@@ -19,6 +19,10 @@ use serde_json::json;
 use crate::errors::{Code, Error};
 use crate::protobuf::USUAL_ELEMENTS;
 
+/// The most bytes of a request that are DEL or not ASCII. Only names and passwords have any, since
+/// keys and values are in base64. For each one in a misplaced string, serde's error takes six.
+const UNUSUAL_BYTES: usize = 64 << 10;
+
 /// Decodes the body of a call. An empty body counts as `{}`. Like etcd, this ignores what follows
 /// the first value.
 ///
@@ -62,9 +66,17 @@ fn next_within<T: DeserializeOwned>(
     if let Ok(Some(found)) = first_message(&input[..input.len().min(most)]) {
         return Ok(Some(found));
     }
-    let mut brackets = (0..).zip(input).filter(|(_, byte)| matches!(byte, b'{' | b'['));
-    let Some((end, _)) = brackets.nth(most) else { return first_message(input) };
-    first_message(&input[..end])?.ok_or(Error::TOO_MANY_OPS).map(Some)
+    let beyond = |most, counts: fn(u8) -> bool| {
+        (0..).zip(input).filter(|(_, byte)| counts(**byte)).nth(most).map(|(end, _)| end)
+    };
+    let too_much_text = || Error::new(Code::InvalidArgument, "keys and values must be in base64");
+    let ends = [
+        beyond(most, |byte| matches!(byte, b'{' | b'[')).map(|end| (end, Error::TOO_MANY_OPS)),
+        beyond(UNUSUAL_BYTES, |byte| byte >= 0x7f).map(|end| (end, too_much_text())),
+    ];
+    let first = ends.into_iter().flatten().min_by_key(|(end, _)| *end);
+    let Some((end, refusal)): Option<(usize, _)> = first else { return first_message(input) };
+    first_message(&input[..end])?.ok_or(refusal).map(Some)
 }
 
 fn first_message<T: DeserializeOwned>(input: &[u8]) -> Result<Option<(T, usize)>, Error> {
@@ -140,5 +152,26 @@ fn reason_phrase(status: u16) -> &'static str {
         503 => "Service Unavailable",
         504 => "Gateway Timeout",
         _ => "Internal Server Error",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::wire::client::REFUSAL_BYTES;
+
+    use super::*;
+    use crate::messages::RangeRequest;
+
+    #[test]
+    fn the_refusal_of_a_long_misplaced_string_is_short_and_names_the_cause() {
+        for (letter, count, cause) in [
+            ("a", 1_000_000, "expected a boolean"),
+            ("\x7f", 60_000, "expected a boolean"),
+            ("\x7f", 1_000_000, "must be in base64"),
+        ] {
+            let body = format!(r#"{{"serializable":"{}"}}"#, letter.repeat(count));
+            let error = decode::<RangeRequest>(body.as_bytes()).unwrap_err();
+            assert!(error.message.len() <= REFUSAL_BYTES && error.message.contains(cause));
+        }
     }
 }

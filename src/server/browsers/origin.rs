@@ -13,6 +13,7 @@ use actix_web::http::Uri;
 use actix_web::http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
 use quorate_actors::shared::node_status::NodeStatus;
 use quorate_actors::shared::settings::Web;
+use quorate_protocol::wire::client::shortened;
 
 use crate::browsers;
 
@@ -65,6 +66,7 @@ pub(super) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
 /// The response to a refused request.
 #[must_use]
 pub(crate) fn forbidden(why: &str) -> HttpResponse {
+    let why = shortened(why);
     HttpResponse::Forbidden().json(serde_json::json!({"code": "permission_denied", "message": why}))
 }
 

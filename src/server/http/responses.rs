@@ -3,7 +3,7 @@
 use actix_web::http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
-use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure, shortened};
 use serde_json::json;
 
 use super::Answer;
@@ -33,7 +33,7 @@ pub(super) fn failed(failure: &Failure) -> HttpResponse {
     if status == StatusCode::SERVICE_UNAVAILABLE {
         response.insert_header((RETRY_AFTER, "1"));
     }
-    let mut body = json!({"code": failure.code.as_str(), "message": failure.message});
+    let mut body = json!({"code": failure.code.as_str(), "message": shortened(&failure.message)});
     if let (Some(leader), Some(map)) = (&failure.leader, body.as_object_mut()) {
         map.insert("leader".into(), json!(leader));
     }
@@ -52,7 +52,7 @@ pub(super) fn no_method(request: &HttpRequest, allowed: &'static str) -> HttpRes
     let text = format!("{} is not a method of this path: it allows {allowed}", request.method());
     HttpResponse::MethodNotAllowed()
         .insert_header((ALLOW, allowed))
-        .json(json!({"code": "bad_request", "message": text}))
+        .json(json!({"code": "bad_request", "message": shortened(&text)}))
 }
 
 /// The response if the routes for keys are disabled.

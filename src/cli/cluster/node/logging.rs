@@ -12,6 +12,7 @@ use env_logger::fmt::Formatter;
 use env_logger::{Logger, Target};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use quorate_net::secrets::redact;
+use quorate_protocol::wire::client::shortened;
 use quorate_sync::Published;
 use serde_json::json;
 
@@ -98,24 +99,31 @@ impl Log for NodeLog {
         if !settings.filter.matches(record) || !LAST_LINE.admits(record.target()) {
             return;
         }
+        let text = message_of(record);
         let turn = match record.level() {
-            Level::Warn => WARNINGS.count(Instant::now(), &record.args().to_string()),
+            Level::Warn => WARNINGS.count(Instant::now(), &text),
             Level::Error | Level::Info | Level::Debug | Level::Trace => Turn::Log,
         };
-        match turn {
-            Turn::Log => settings.write(record),
+        let text = match turn {
+            Turn::Log => text,
             Turn::LogLast => {
-                let (warning, seconds) = (record.args(), WINDOW.as_secs());
-                let text = format_args!("{warning} (repeats are left out for up to {seconds} s)");
-                settings.write(
-                    &Record::builder().metadata(record.metadata().clone()).args(text).build(),
-                );
+                format!("{text} (repeats are left out for up to {} s)", WINDOW.as_secs())
             }
-            Turn::Skip => {}
-        }
+            Turn::Skip => return,
+        };
+        let mut line = Record::builder();
+        settings
+            .write(&line.metadata(record.metadata().clone()).args(format_args!("{text}")).build());
     }
 
     fn flush(&self) {}
+}
+
+/// A record's text. Secrets are removed first, because a cut or an escape could hide them. An error is
+/// the reason for a halt, so it stays whole.
+fn message_of(record: &Record<'_>) -> String {
+    let text = redact(&record.args().to_string());
+    if record.level() == Level::Error { text } else { shortened(&text).into_owned() }
 }
 
 /// Many containers pass an unset variable as an empty string.
@@ -143,13 +151,13 @@ fn writer(is_json: bool) -> Logger {
     builder.build()
 }
 
-/// Writes one record as a line of JSON. Secrets are removed before escaping, which could hide them.
+/// Writes one record as a line of JSON.
 fn write_json(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
     let line = json!({
         "time": out.timestamp_millis().to_string(),
         "level": record.level().as_str().to_ascii_lowercase(),
         "target": record.target(),
-        "message": redact(&record.args().to_string()),
+        "message": record.args().to_string(),
     });
     writeln!(out, "{line}")
 }
@@ -157,6 +165,14 @@ fn write_json(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_line_that_quotes_long_input_is_shortened() {
+        let input = "x".repeat(100_000);
+        let args = format_args!("refused {input} from n2");
+        let text = message_of(&Record::builder().level(Level::Warn).args(args).build());
+        assert!(text.len() < 3_000 && text.ends_with("x from n2"));
+    }
 
     #[test]
     fn nothing_is_logged_after_the_reason_for_a_halt() {

@@ -1,11 +1,33 @@
 //! Request failures and their error codes.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use super::{Leader, Success};
 
 /// The prefix of the message of a refusal for lack of space. It is part of the protocol.
 const OUT_OF_SPACE: &str = "out of space: ";
+
+/// The longest message that a node sends or logs. It must fit into a header of gRPC: some clients
+/// limit those to 8 KiB, and escapes triple a text's length.
+pub const REFUSAL_BYTES: usize = 2 << 10;
+
+/// Leaves out the middle of a message that is too long, as one that quotes input may be. Its start
+/// says what is wrong, and its end what to do.
+///
+/// Call this where a message leaves the node. Sessions keep whole messages, and all versions must
+/// agree on those.
+#[must_use]
+pub fn shortened(message: &str) -> Cow<'_, str> {
+    const GAP: &str = " [...] ";
+    if message.len() <= REFUSAL_BYTES {
+        return message.into();
+    }
+    let half = (REFUSAL_BYTES - GAP.len()) / 2;
+    let (start, _) = message.split_at(message.floor_char_boundary(half));
+    let (_, end) = message.split_at(message.ceil_char_boundary(message.len() - half));
+    [start, GAP, end].concat().into()
+}
 
 /// Why an operation failed: the `error` map of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,5 +141,21 @@ codes! {
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_message_keeps_both_its_ends_and_no_part_of_a_character() {
+        for letter in ["a", "é", "€", "🙂"] {
+            let long = format!("wrong: {}: do this", letter.repeat(100_000));
+            let short = shortened(&long);
+            assert!(short.len() <= REFUSAL_BYTES && short.contains(" [...] "));
+            assert!(short.starts_with("wrong: ") && short.ends_with(": do this"));
+            assert_eq!(shortened(&short), short);
+        }
     }
 }

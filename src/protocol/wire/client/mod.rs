@@ -33,7 +33,7 @@ pub use encode::{
     encode_answer, encode_event, encode_hello_answer, encode_progress, encode_reply,
     encode_request, encode_result, encode_watch_answer,
 };
-pub use failure::{ErrorCode, Failure, OpResult};
+pub use failure::{ErrorCode, Failure, OpResult, REFUSAL_BYTES, shortened};
 pub use lease::{Lease, LeaseOp, Resolved};
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, store_of_reply};
@@ -46,7 +46,7 @@ pub use status::{
     VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
-pub use wait_queue_keys::is_wait_queue_key;
+pub use wait_queue_keys::{is_wait_queue_key, name_and_slots, with_slots};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};
 
 /// The `revision` of a `compacted` after which a watch must not be resumed on another node.

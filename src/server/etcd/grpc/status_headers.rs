@@ -7,8 +7,6 @@ use quorate_etcd::Error;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
-/// Clients limit the size of headers, some to 8 KiB, and escapes triple a text's length.
-const ERROR_TEXT_BYTES: usize = 2 << 10;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 pub(super) fn head() -> Response<()> {
@@ -29,7 +27,6 @@ pub(super) fn status(result: Result<(), Error>) -> HeaderMap {
 }
 
 fn percent_encoded(text: &str) -> HeaderValue {
-    let bytes = &text.as_bytes()[..text.floor_char_boundary(ERROR_TEXT_BYTES)];
-    let encoded = percent_encode(bytes, ESCAPED).to_string();
+    let encoded = percent_encode(text.as_bytes(), ESCAPED).to_string();
     HeaderValue::from_str(encoded.trim()).expect("printable ASCII is valid in a header")
 }

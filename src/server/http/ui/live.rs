@@ -8,7 +8,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use quorate_actors::runtime::sockets::websocket::{Incoming, WebSocket};
 use quorate_actors::shared::jwt;
-use quorate_protocol::wire::client::{ErrorCode, Failure, MemberInfo, Op};
+use quorate_protocol::wire::client::{ErrorCode, Failure, MemberInfo, Op, shortened};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;
@@ -59,7 +59,8 @@ async fn next_text(socket: &mut WebSocket) -> Option<Bytes> {
 
 /// The last message to a page that is not served. It may try the `members` instead.
 fn refusal(failure: &Failure, members: &[MemberInfo]) -> String {
-    let mut refused = json!({"code": failure.code.as_str(), "message": failure.message});
+    let mut refused =
+        json!({"code": failure.code.as_str(), "message": shortened(&failure.message)});
     if !members.is_empty() {
         refused["members"] = json!(members);
     }

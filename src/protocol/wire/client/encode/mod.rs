@@ -433,7 +433,7 @@ fn put_failure(out: &mut BytesMut, failure: &Failure, cluster: Option<&str>, sto
     pack::text(out, "code");
     pack::text(out, failure.code.as_str());
     pack::text(out, "message");
-    pack::text(out, &failure.message);
+    pack::text(out, &super::shortened(&failure.message));
     if let Some(leader) = &failure.leader {
         pack::text(out, "leader");
         put_leader(out, leader);
