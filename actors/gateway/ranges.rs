@@ -2,7 +2,7 @@
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
 use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
-use quorate_state::kv::{Found, Lost, Page, ReadOp, Selection};
+use quorate_state::kv::{Found, Lost, ReadOp, Selection};
 use tokio::sync::oneshot;
 
 use super::{Client, bytes_in_files};
@@ -13,13 +13,11 @@ use quorate_core::replica::refusals::leaving;
 
 /// The most keys and changes that a small read visits.
 const STEPS: u64 = 4_096;
-/// The estimated memory of an entry in a list, without its copy of the key. It includes a small value
-/// that only the list keeps alive.
+/// The memory that building an entry of a list takes. Keys and values of any length share the store's
+/// memory, and are charged with the answer.
 const ENTRY_BYTES: usize = 384;
 /// A list up to this size needs no turn; the limit on calls bounds their total size.
 const SHORT_LIST_BYTES: usize = 64 << 10;
-/// How many keys at each end of a range show how long its keys are.
-const SAMPLED_KEYS: usize = 32;
 /// Smaller counts are not remembered, because counting again is as fast.
 const REMEMBERED_FROM: u64 = 256;
 
@@ -119,35 +117,16 @@ impl Client {
         let Ok(Found { result: Success::Range { entries, .. }, .. }) = result else {
             return true;
         };
-        let bytes = entries.iter().map(|entry| ENTRY_BYTES + entry.key.len()).sum();
-        bytes <= SHORT_LIST_BYTES || self.take_list_now(bytes)
+        let bytes = entries.len() * ENTRY_BYTES;
+        bytes <= SHORT_LIST_BYTES || self.reserve_now(bytes)
     }
 
     async fn select_large(&self, selection: Selection) -> Result<Found, Failure> {
-        let entries = self.most_entries(&selection.range).await?;
-        if entries > 0 {
-            // A few long keys may be all that the sample has, but no list is larger than the data.
-            let data_bytes = self.gateway.node_status.shared.applied_summary().summary.state_bytes;
-            let bytes = entries * (ENTRY_BYTES + self.mean_key_bytes(&selection.range));
-            let bytes = bytes.min(usize::try_from(data_bytes).unwrap_or(usize::MAX));
-            let bytes = bytes.max(entries * ENTRY_BYTES);
-            if bytes > SHORT_LIST_BYTES {
-                self.take_list(bytes).await?;
-            }
+        let bytes = self.most_entries(&selection.range).await? * ENTRY_BYTES;
+        if bytes > SHORT_LIST_BYTES {
+            self.take_list(bytes).await?;
         }
         self.select_from_copy(selection).await
-    }
-
-    /// Estimates the length of a range's keys.
-    pub(super) fn mean_key_bytes(&self, range: &Range) -> usize {
-        let page = Page { entries: SAMPLED_KEYS, bytes: usize::MAX };
-        let mean = |reverse| {
-            let sample = Range { keys_only: true, reverse, ..Range::of(range.keys.clone()) };
-            let found = self.gateway.state.read().range(&sample, page);
-            let Ok(Success::Range { entries, .. }) = found else { return 0 };
-            entries.iter().map(|entry| entry.key.len()).sum::<usize>() / entries.len().max(1)
-        };
-        mean(false).max(mean(true))
     }
 
     /// The most entries that a range can return. Unless the range has a low limit, its keys are

@@ -27,8 +27,8 @@ pub struct ListHoldings;
 pub struct Holdings {
     /// The sessions.
     pub sessions: Vec<Holder>,
-    /// The leases, with their keys.
-    pub leases: Vec<Lease>,
+    /// The leases, each with its first keys and the number of all.
+    pub leases: Vec<(Lease, u64)>,
     /// The watches on this node.
     pub watches: Watches,
     /// The client behind each connection that has one of these watches.
@@ -40,12 +40,14 @@ pub struct Holdings {
 impl Holdings {
     /// The most items in each list.
     const MOST: usize = 200;
+    /// The most keys of one lease.
+    const KEYS: usize = 20;
 
     /// Collects the lists from the current state.
     pub(crate) fn of(state: &StateMachine, watches: impl FnOnce(usize) -> Watches) -> Self {
         Self {
             sessions: state.holders(Self::MOST),
-            leases: state.held(Self::MOST),
+            leases: state.held(Self::MOST, Self::KEYS),
             watches: watches(Self::MOST),
             owners: BTreeMap::new(),
             meters: BTreeMap::new(),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_harness::json::{Gateway, b64};
+use quorate_harness::raw::http;
 use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
@@ -79,6 +80,54 @@ async fn locks_and_elections_of_both_apis_are_listed_with_holders_and_waiters() 
     client.compact(client.put("later", "").await.unwrap().revision).await.unwrap();
     let holder = &json(&cluster, "lock --list")["locks"][0]["holder"];
     assert!(holder["is_exact"] == false && holder["for_ms"].as_u64().unwrap() > 900, "{holder}");
+}
+
+#[tokio::test]
+async fn all_holders_of_a_semaphore_are_listed_as_holding() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    for (lease, name) in [(1, "ann"), (2, "bob"), (3, "eve")] {
+        Gateway::at(cluster.endpoint(1)).ok("/lease/grant", &json!({"ID": lease, "TTL": "600"}));
+        let value = format!("{name} [quorate-slots=2]");
+        client.put_on(lease, format!("lock/pool/{lease:016x}"), value).await.unwrap();
+    }
+    let text = run(&cluster, "lock --list").success();
+    let states: Vec<_> = text.lines().filter_map(|row| row.split_whitespace().nth(2)).collect();
+    assert_eq!(states, ["STATE", "holds", "holds", "waits"], "{text}");
+    assert!(text.contains("bob") && !text.contains("slots"), "{text}");
+}
+
+#[tokio::test]
+async fn reports_of_long_names_come_in_pages_and_the_commands_join_them() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let lease = client.lease_grant(Duration::from_secs(600)).await.unwrap().lease;
+    for number in 0..24 {
+        let key = format!("{number:02}{}/{lease:x}", "n".repeat(60_000));
+        client.put_on(lease, key, "").await.unwrap();
+    }
+    for (path, list, command) in
+        [("/v1/locks", "locks", "lock --list"), ("/v1/usage", "rows", "du --limit 24")]
+    {
+        let (_, page) = http(cluster.endpoint(1), &format!("GET {path}"), b"").unwrap();
+        assert!(page.len() < 3 << 20, "{path} has {} bytes", page.len());
+        let page: Value = serde_json::from_str(&page).unwrap();
+        let listed = page[list].as_array().unwrap().len();
+        assert_eq!([&page["next"], &page["omitted"]], [listed, 24 - listed]);
+        let all = json(&cluster, command);
+        let names = column(&all[list], if list == "rows" { "prefix" } else { "name" });
+        let numbers = names.as_array().unwrap().iter().map(|it| &it.as_str().unwrap()[..2]);
+        assert!(numbers.map(|it| it.parse::<u8>().unwrap()).eq(0..24), "{command}");
+    }
+    assert_eq!(json(&cluster, "du --limit 20")["omitted"], 4);
+}
+
+#[test]
+fn a_refusal_quotes_little_of_a_long_parameter() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let request = format!("GET /v1/usage?{}=1", "x".repeat(30_000));
+    let (status, body) = http(cluster.endpoint(1), &request, b"").unwrap();
+    assert!(status == 400 && body.len() < 3_000 && body.contains("it takes `prefix`"), "{body}");
 }
 
 #[tokio::test]

@@ -122,7 +122,7 @@ pub(super) enum Part {
 /// What the parts of a body keep alive.
 #[derive(Default)]
 pub(super) struct Kept {
-    /// The entries, with their keys.
+    /// The entries, with their tiny keys and values.
     pub(super) own_bytes: usize,
     pub(super) short_value_bytes: usize,
     pub(super) long_values: Vec<SharedValue>,

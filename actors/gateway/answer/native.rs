@@ -155,7 +155,7 @@ fn put_entries(out: &mut Body, name: &str, entries: Vec<KeyValue>) {
     pack::array(&mut out.encoded, entries.len());
     out.owns(entries.capacity() * size_of::<KeyValue>());
     for entry in &entries {
-        out.owns(entry.key.len());
+        out.keeps(&entry.key);
         out.keeps(&entry.value);
     }
     let length = entries.iter().map(entry_length).sum();

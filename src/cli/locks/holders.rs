@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::cli::args::Common;
 use crate::cli::shared::connect::http::HttpNodes;
+use crate::cli::shared::report_pages::joined;
 
 /// For each lease, the client that most recently granted or renewed it.
 #[derive(Default)]
@@ -20,7 +21,9 @@ impl Holders {
     /// With 0, this asks for all leases.
     pub(super) fn of(common: &Common, lease: u64) -> Self {
         let query = format!("/v1/holders?lease={lease}");
-        let answer = HttpNodes::new(common).and_then(|mut it| it.retry_refusals::<Value>(&query));
+        let answer = HttpNodes::new(common).and_then(|mut nodes| {
+            joined(&query, "holders", usize::MAX, |page| nodes.retry_refusals(page))
+        });
         let Ok(answer) = answer else { return Self::default() };
         // Open connections are listed first. Reverse the rows, so that those overwrite the others.
         let rows = answer["holders"].as_array().into_iter().flatten().rev();

@@ -10,6 +10,7 @@ use crate::cli::args::{Common, DuArgs, Format};
 use crate::cli::shared::connect::http::{HttpNodes, decode, percent};
 use crate::cli::shared::connect::key;
 use crate::cli::shared::output::{Failed, print_line, warn_if_limited};
+use crate::cli::shared::report_pages::joined;
 
 /// Runs `quorate du`.
 ///
@@ -18,7 +19,11 @@ use crate::cli::shared::output::{Failed, print_line, warn_if_limited};
 pub fn du(common: &Common, args: &DuArgs) -> Result<(), Failed> {
     let prefix = percent(&key(args.prefix.text(), &args.escapes)?);
     let query = format!("/v1/usage?prefix={prefix}&depth={}&limit={}", args.depth, args.limit);
-    let answer: Value = HttpNodes::new(common)?.retry(&query)?;
+    let mut nodes = HttpNodes::new(common)?;
+    let answer =
+        joined(&query, "rows", usize::try_from(args.limit).unwrap_or(usize::MAX), |page| {
+            nodes.retry(page)
+        })?;
     warn_if_limited(common, &answer);
     let rows = answer["rows"].as_array().map_or(&[][..], Vec::as_slice);
     if common.output == Format::Jsonl {

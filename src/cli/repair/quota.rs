@@ -11,6 +11,7 @@ use crate::cli::args::{Common, Format, QuotaCommand};
 use crate::cli::shared::connect::http::{HttpNodes, decode, percent};
 use crate::cli::shared::connect::key;
 use crate::cli::shared::output::{Failed, exit, print_line, warn_if_limited};
+use crate::cli::shared::report_pages::joined;
 use crate::cli::shared::stderr::say;
 
 const PATH: &str = "/v1/quotas";
@@ -45,7 +46,7 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
         }
         QuotaCommand::Remove { prefix, escapes } => {
             let prefix = key(prefix.text(), escapes)?;
-            let listed: Value = nodes.retry(PATH)?;
+            let listed = all(&mut nodes)?;
             // A limited token may not see the quota. The node then refuses the removal.
             if listed["is_limited"] != true && rows(&listed)?.iter().all(|row| row.prefix != prefix)
             {
@@ -56,12 +57,16 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
                 nodes.change(Method::DELETE, &format!("{PATH}?prefix={}", percent(&prefix)))?;
             if common.json() { print_line(answer) } else { Ok(()) }
         }
-        QuotaCommand::List => list(common, &nodes.retry(PATH)?),
+        QuotaCommand::List => list(common, &all(&mut nodes)?),
     }
 }
 
+fn all(nodes: &mut HttpNodes) -> Result<Value, Failed> {
+    joined(PATH, "quotas", usize::MAX, |page| nodes.retry(page))
+}
+
 fn find(nodes: &mut HttpNodes, prefix: &[u8]) -> Result<Option<Row>, Failed> {
-    Ok(rows(&nodes.retry(PATH)?)?.into_iter().find(|row| row.prefix == prefix))
+    Ok(rows(&all(nodes)?)?.into_iter().find(|row| row.prefix == prefix))
 }
 
 fn rows(answer: &Value) -> Result<Vec<Row>, Failed> {

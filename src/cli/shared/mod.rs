@@ -10,6 +10,7 @@ pub(crate) mod out_file;
 pub mod output;
 pub mod panics;
 pub mod records;
+pub(crate) mod report_pages;
 pub(crate) mod revision_at_time;
 pub(crate) mod signal_cleanup;
 pub(crate) mod signals;

@@ -2,12 +2,13 @@
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_actors::monitoring::client_stats::Scope;
-use quorate_protocol::wire::client::Op;
+use quorate_protocol::wire::client::{Failure, Op};
 use serde_json::json;
 
 use super::body::no_body;
 use super::params::{Params, bad_request};
-use super::send_in_pieces::report;
+use super::report::{Report, send, short_report};
+use super::usage_queries::skipped;
 use super::{Head, READ, Web, at, respond};
 
 /// The longest description of a rollback, in bytes.
@@ -31,7 +32,7 @@ async fn events(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let scope = client.scope().await?;
         // The other nodes may take a while to answer.
         client.release_slot();
-        Ok(report(&client, &web.collector.events(since_ms.unwrap_or(0), scope).await?))
+        Ok(short_report(&client, &web.collector.events(since_ms.unwrap_or(0), scope).await?))
     };
     respond(answer.await)
 }
@@ -56,17 +57,27 @@ async fn rollback(request: HttpRequest, web: web::Data<Web>, body: web::Payload)
 
 async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
-        let lease = Params::of(request.head(), &["lease"])?.number("lease")?.unwrap_or(0);
+        let params = Params::of(request.head(), &["lease", "skip"])?;
+        let lease = params.number("lease")?.unwrap_or(0);
+        let skip = skipped(&params)?;
         no_body(body.into_inner()).await?;
-        let scope = web.client(&Head::of(&request)).await?.scope().await?;
-        let holders = web.collector.holders(lease, scope).await?.into_iter().map(|holder| {
-            let mut row = json!(holder);
-            // The lease is sent as a string, because JavaScript would round the number.
-            row["lease"] = holder.lease.to_string().into();
-            row
+        let client = web.client(&Head::of(&request)).await?;
+        let scope = client.scope().await?;
+        // The other nodes may take a while to answer.
+        client.release_slot();
+        let holders = web.collector.holders(lease, scope).await?;
+        let json = Report::of(|out| {
+            out.field("owner", web.gateway.lease_owner(lease).filter(|_| scope == Scope::All));
+            let listed = out.list("holders", holders.iter().skip(skip), |out, holder| {
+                let mut row = json!(holder);
+                // The lease is sent as a string, because JavaScript would round the number.
+                row["lease"] = holder.lease.to_string().into();
+                out.value(row);
+            });
+            out.rest(skip + listed, holders.len());
+            Ok::<_, Failure>(())
         });
-        let owner = web.gateway.lease_owner(lease).filter(|_| scope == Scope::All);
-        Ok(HttpResponse::Ok().json(json!({"holders": holders.collect::<Vec<_>>(), "owner": owner})))
+        Ok(send(&client, json?))
     };
     respond(answer.await)
 }

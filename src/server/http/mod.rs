@@ -34,6 +34,7 @@ mod pages;
 mod params;
 mod probes;
 mod quotas;
+mod report;
 mod responses;
 pub(crate) mod send_in_pieces;
 pub(crate) mod sessions;

@@ -11,7 +11,7 @@ pub(super) fn page(entries: Vec<KeyValue>, index: u64, more: bool, revision: u64
     out.put(r#"{"entries":["#);
     out.owns(entries.capacity() * size_of::<KeyValue>());
     for entry in &entries {
-        out.owns(entry.key.len());
+        out.keeps(&entry.key);
         out.keeps(&entry.value);
     }
     let length = Body::measure(entries.iter().enumerate(), |(at, it), out| row(at, it, out));
@@ -44,12 +44,13 @@ fn text_or_base64(name: &str, bytes: &Bytes, out: &mut Body) {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
     use quorate_protocol::random::Random;
     use serde_json::{Value, json};
 
     use super::*;
     use crate::etcd::outgoing::tests::{pick, sent};
-    use crate::http::usage_queries::with_bytes;
 
     fn bytes(random: &mut Random) -> Bytes {
         let alphabet: &[&[u8]] = &[
@@ -74,7 +75,13 @@ mod tests {
         if *lease != 0 {
             row["lease"] = json!(lease);
         }
-        with_bytes(row, &[("key", key), ("value", value)])
+        for (name, bytes) in [("key", key), ("value", value)] {
+            if let Ok(text) = str::from_utf8(bytes) {
+                row[name] = text.into();
+            }
+            row[format!("{name}_base64")] = STANDARD.encode(bytes).into();
+        }
+        row
     }
 
     #[test]

@@ -8,16 +8,14 @@ use std::str::FromStr;
 use actix_http::RequestHead;
 use actix_web::HttpRequest;
 use actix_web::http::header::{HeaderMap, HeaderName};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure};
-use serde_json::{Map, Value};
 
 use crate::http::idempotency::IdempotencyKey;
 
 /// A query string, decoded to bytes.
+#[derive(Clone)]
 pub(super) struct Params(Vec<(String, Vec<u8>)>);
 
 impl Params {
@@ -135,14 +133,6 @@ pub(crate) fn idempotency(headers: &HeaderMap) -> Result<Option<IdempotencyKey>,
 /// Parses `Idempotency-Acked: ID`.
 pub(crate) fn acked(headers: &HeaderMap) -> Result<u64, Failure> {
     super::idempotency::acked(headers.get_all(super::idempotency::ACKED).map(AsRef::as_ref))
-}
-
-/// Inserts the field `NAME_base64`, and also `NAME` if the bytes are UTF-8.
-pub(super) fn text_or_base64(row: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
-    if let Ok(text) = std::str::from_utf8(bytes) {
-        row.insert(name.to_owned(), text.into());
-    }
-    row.insert(format!("{name}_base64"), STANDARD.encode(bytes).into());
 }
 
 /// A name or value of a query, where a `+` is a space.

@@ -6,33 +6,44 @@ use quorate_actors::gateway::Asker;
 use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{Failure, KeyRange};
 use quorate_state::kv::{StateMachine, WriteOp};
-use serde_json::{Value, json};
 
 use super::body::no_body;
 use super::etags::unconditional;
 use super::idempotency::write_id;
 use super::params::{Params, acked, bad_request, idempotency};
-use super::usage_queries::{marked, serve, with_bytes};
+use super::report::{Report, send};
+use super::usage_queries::{mark, serve, skipped};
 use super::{Head, Web, at, respond};
 
 pub(super) fn route() -> Resource {
     let quotas = at("/v1/quotas", "GET, HEAD, PUT, DELETE, OPTIONS");
-    quotas.get(|request, web, body| serve(request, web, body, &[], list)).put(change).delete(change)
+    quotas
+        .get(|request, web, body| serve(request, web, body, &["skip"], list))
+        .put(change)
+        .delete(change)
 }
 
 /// The quotas of the prefixes whose keys the caller may all read.
-#[expect(clippy::unnecessary_wraps, reason = "every survey has this form")]
-fn list(state: &StateMachine, asker: &Asker, _: &Params) -> Result<Value, Failure> {
-    let rights = &asker.rights;
-    let all = state.quotas();
-    let shown =
-        all.filter(|(prefix, _)| rights.meets(&Need::Read(KeyRange::Prefix((*prefix).clone()))));
-    let rows = shown.map(|(prefix, quota)| {
-        let row = json!({"size_bytes": quota.size_bytes, "quota_bytes": quota.quota_bytes});
-        with_bytes(row, &[("prefix", prefix)])
+fn list(
+    state: &StateMachine,
+    asker: &Asker,
+    params: &Params,
+    out: &mut Report,
+) -> Result<(), Failure> {
+    let may_read = |prefix| asker.rights.meets(&Need::Read(KeyRange::Prefix(prefix)));
+    let shown = || state.quotas().filter(|(prefix, _)| may_read((*prefix).clone()));
+    let skip = skipped(params)?;
+    out.field("revision", state.revision());
+    let listed = out.list("quotas", shown().skip(skip), |out, (prefix, quota)| {
+        out.object(|out| {
+            out.bytes("prefix", prefix);
+            out.field("size_bytes", quota.size_bytes);
+            out.field("quota_bytes", quota.quota_bytes);
+        });
     });
-    let answer = json!({"revision": state.revision(), "quotas": rows.collect::<Value>()});
-    Ok(marked(answer, rights, KeyRange::all()))
+    out.rest(skip + listed, shown().count());
+    mark(out, asker, KeyRange::all());
+    Ok(())
 }
 
 async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
@@ -51,8 +62,12 @@ async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         }
         let id = write_id(idempotency(request.headers())?, acked(request.headers())?);
         client.write(WriteOp::SetQuota { prefix: prefix.clone(), bytes }, id).await?;
-        let row = json!({"quota_bytes": (!removes).then_some(bytes)});
-        Ok(HttpResponse::Ok().json(with_bytes(row, &[("prefix", &prefix)])))
+        let json = Report::of(|out| {
+            out.bytes("prefix", &prefix);
+            out.field("quota_bytes", (!removes).then_some(bytes));
+            Ok::<_, Failure>(())
+        });
+        Ok(send(&client, json?))
     };
     respond(answer.await)
 }

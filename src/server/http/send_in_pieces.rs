@@ -3,14 +3,12 @@
 
 use std::io;
 
-use actix_web::HttpResponse;
 use actix_web::body::{BoxBody, SizedStream};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use quorate_actors::gateway::Client;
 use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_state::kv::Lost;
-use serde::Serialize;
 
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
 /// The server goes on writing for as long as the client reads, so other tasks get a turn after this
@@ -38,12 +36,6 @@ pub(crate) fn pieces(answer: ChargedAnswer) -> impl Stream<Item = io::Result<Byt
         let piece = piece.map_err(|Lost| io::Error::other("a value cannot be read"))?;
         Ok(Some((piece, (rest, number + 1))))
     })
-}
-
-/// The response with a report of many rows. Its size does not depend on that of any value.
-pub(super) fn report(client: &Client, report: &impl Serialize) -> HttpResponse {
-    let json = serde_json::to_vec(report).expect("every report has a JSON form");
-    HttpResponse::Ok().content_type("application/json").body(charged(client, json))
 }
 
 /// A body that was encoded whole.

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::body::no_body;
 use super::params::{Params, bad_request};
-use super::send_in_pieces;
+use super::report::short_report;
 use super::{Answer, Head, READ, Web, at, respond};
 
 /// The routes. They answer above the connection limit, which is when an operator needs them.
@@ -29,7 +29,7 @@ async fn report(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer 
     let client = web.client(&Head::of(request)).await?;
     client.count_at_least("top");
     let scope = client.scope().await?;
-    Ok(send_in_pieces::report(&client, &web.collector.top(Question { scope, order }).await?))
+    Ok(short_report(&client, &web.collector.top(Question { scope, order }).await?))
 }
 
 fn order(name: &str) -> Result<Order, Failure> {

@@ -129,7 +129,7 @@ pub use read::etcd_range::{Order, Selection};
 pub use read::inventory::{Folder, Folders, Holder, Holding};
 pub use read::op::ReadOp;
 pub use read::result::Found;
-pub use read::wait_queues::{Contender, WaitQueue, WaitQueueKind};
+pub use read::wait_queues::{Contender, WaitQueue, WaitQueueKind, WaitQueues};
 pub use record::{Record, RecordError};
 pub use record::{decode_reply, encode_reply};
 pub use repack::Repack;

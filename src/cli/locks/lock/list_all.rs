@@ -9,10 +9,13 @@ use crate::cli::args::Common;
 use crate::cli::locks::holders::{Holders, address, text};
 use crate::cli::shared::connect::http::{HttpNodes, decode};
 use crate::cli::shared::output::{Failed, print_line, print_list, warn, warn_if_limited};
+use crate::cli::shared::report_pages::joined;
 use crate::cli::shared::stderr::say;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {
-    let mut answer: Value = HttpNodes::new(common)?.retry("/v1/locks?limit=10000")?;
+    let mut nodes = HttpNodes::new(common)?;
+    let mut answer =
+        joined("/v1/locks?limit=10000", "locks", usize::MAX, |page| nodes.retry(page))?;
     let is_limited = warn_if_limited(common, &answer);
     let holders = Holders::of(common, 0);
     for lock in answer["locks"].as_array_mut().into_iter().flatten() {
@@ -20,7 +23,9 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
             place["from"] = holders.get(&text(&place["lease"])).map(address).into();
         };
         add(&mut lock["holder"]);
-        lock["waiters"].as_array_mut().into_iter().flatten().for_each(add);
+        for list in ["other_holders", "waiters"] {
+            lock[list].as_array_mut().into_iter().flatten().for_each(add);
+        }
     }
     let locks = answer["locks"].as_array().map_or(&[][..], Vec::as_slice);
     if let Some(omitted @ 1..) = answer["omitted"].as_u64() {
@@ -39,18 +44,18 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
         .load_style(NOTHING)
         .set_header(["NAME", "KIND", "STATE", "FOR", "HOLDER", "BY", "LEASE", "FROM"]);
     for lock in locks {
-        table.add_row(row(lock, &lock["holder"], "holds")?);
-        let waiters = lock["waiters"].as_array().map_or(&[][..], Vec::as_slice);
-        for waiter in waiters {
-            table.add_row(row(lock, waiter, "waits")?);
-        }
-        let more = lock["waiting"].as_u64().unwrap_or(0).saturating_sub(waiters.len() as u64);
-        if more > 0 {
-            table.add_row([
-                bytes(&lock["name_base64"])?,
-                text(&lock["kind"]),
-                format!("{more} more wait"),
-            ]);
+        let others = lock["other_holders"].as_array().into_iter().flatten();
+        let holders: Vec<_> = [&lock["holder"]].into_iter().chain(others).collect();
+        let waiters: Vec<_> = lock["waiters"].as_array().into_iter().flatten().collect();
+        for (listed, all, verb) in [(holders, "holding", "hold"), (waiters, "waiting", "wait")] {
+            for place in &listed {
+                table.add_row(row(lock, place, &format!("{verb}s"))?);
+            }
+            let more = lock[all].as_u64().unwrap_or(0).saturating_sub(listed.len() as u64);
+            if more > 0 {
+                let name = bytes(&lock["name_base64"])?;
+                table.add_row([name, text(&lock["kind"]), format!("{more} more {verb}")]);
+            }
         }
     }
     print_line(table.trim_fmt())

@@ -121,7 +121,7 @@ impl<'a> Fields<'a> {
             out.owns(all.capacity() * size_of::<KeyValue>());
             out.owns(values.capacity() * size_of::<(usize, Value)>());
             for entry in &all {
-                out.owns(entry.key.len());
+                out.keeps_once(&entry.key);
                 out.keeps(&entry.value);
             }
             let mut values = values.into_iter().peekable();

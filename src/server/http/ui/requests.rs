@@ -14,14 +14,12 @@ use tokio::time::sleep;
 use super::crowded;
 use crate::http::body::{no_body, nothing};
 use crate::http::params::Params;
-use crate::http::send_in_pieces::report;
+use crate::http::report::short_report;
 use crate::http::{Answer, Head, Web, respond};
 use crate::ui::PageUpdates;
 
 /// How often to check whether all events have arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The most keys listed for one lease.
-const KEYS: usize = 20;
 
 /// Returns the last failover or that of `?term=`, after collecting the events of all nodes.
 pub(super) async fn replay(
@@ -56,7 +54,7 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         None => "no leader was elected since the nodes started".to_owned(),
     };
     let none = || Failure::new(ErrorCode::NotFound, why);
-    Ok(report(&client, &feed.replay(node_status, term).ok_or_else(none)?))
+    Ok(short_report(&client, &feed.replay(node_status, term).ok_or_else(none)?))
 }
 
 /// Lists sessions, leases and watches.
@@ -75,7 +73,7 @@ async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     let held = web.gateway.holdings().await?;
     // Leases and watches can reveal any key, so this needs the right to read all keys.
     client.may(&Op::Lease(LeaseOp::List(0))).await?;
-    Ok(report(&client, &to_json(&held)))
+    Ok(short_report(&client, &to_json(&held)))
 }
 
 fn to_json(held: &Holdings) -> Value {
@@ -86,12 +84,11 @@ fn to_json(held: &Holdings) -> Value {
             "left_ms": holder.left_ms, "ttl_ms": holder.ttl_ms,
         })
     });
-    let leases = held.leases.iter().map(|lease| {
-        let all = lease.keys.as_deref().unwrap_or_default();
-        let keys: Vec<String> = all.iter().take(KEYS).map(|key| shown(key)).collect();
+    let leases = held.leases.iter().map(|(lease, all)| {
+        let keys: Vec<String> = lease.keys.iter().flatten().map(|key| shown(key)).collect();
         json!({
             "lease": lease.lease.to_string(), "left_ms": lease.left_ms, "ttl_ms": lease.ttl_ms,
-            "keys": keys, "more": all.len() - keys.len(),
+            "keys": keys, "more": all - keys.len() as u64,
         })
     });
     let watches = held.watches.iter();

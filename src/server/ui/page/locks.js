@@ -9,16 +9,16 @@ import { keyName, valueText } from "./values.js";
 /**
  * @typedef {{value_base64: string, lease: string, by: string | null, for_ms: number | null,
  *   is_exact: boolean}} Contender
- * @typedef {{kind: string, name_base64: string, holder: Contender, waiters: Contender[],
- *   waiting: number}} Lock
+ * @typedef {{kind: string, name_base64: string, holder: Contender, other_holders: Contender[],
+ *   holding: number, waiters: Contender[], waiting: number}} Lock
  */
 
 /** How long the view waits for the table. A later answer is part of the next drawing. */
 const TIMEOUT_MS = 300;
 /** The node scans its leases and history, so a slow answer is followed by a longer pause. */
 const PAUSE_FACTOR = 20;
-/** The most waiters that are named for one lock. */
-const WAITERS = 5;
+/** The most waiters, and further holders, that are named for one lock. */
+const NAMED = 5;
 const HEADS = ["name", "kind", "holder", "held for", "lease", "waiting"];
 /** @type {[string, number][]} */
 const UNITS = [
@@ -66,23 +66,29 @@ function drawLocks({ locks, omitted }) {
 }
 
 /** @param {Lock} lock */
-function row({ kind, name_base64: name, holder, waiters, waiting }) {
-  const named = waiters.slice(0, WAITERS).map(drawWaiter);
-  const more = waiting > named.length ? `and ${counted(waiting - named.length)} more` : "";
+function row({ kind, name_base64: name, holder, other_holders, holding, waiters, waiting }) {
+  const first = who(holder) ?? "–";
   return [
     nameIn(name),
     kind === "etcd" ? "etcd's API" : kind,
-    who(holder) ?? "–",
+    holding > 1 ? element("div", {}, first, drawSome(other_holders, holding - 1)) : first,
     duration(holder) ?? "unknown",
     holder.lease,
-    element("div", {}, ...named, waiting > 0 ? more : "–"),
+    waiting > 0 ? drawSome(waiters, waiting) : "–",
   ];
 }
 
-/** @param {Contender} waiter */
-function drawWaiter(waiter) {
-  const time = duration(waiter);
-  return element("div", {}, who(waiter) ?? `lease ${waiter.lease}`, time ? `, for ${time}` : "");
+/** @param {Contender[]} listed @param {number} all */
+function drawSome(listed, all) {
+  const named = listed.slice(0, NAMED).map(drawContender);
+  const more = all > named.length ? `and ${counted(all - named.length)} more` : "";
+  return element("div", {}, ...named, more);
+}
+
+/** @param {Contender} one */
+function drawContender(one) {
+  const time = duration(one);
+  return element("div", {}, who(one) ?? `lease ${one.lease}`, time ? `, for ${time}` : "");
 }
 
 /** What a contender calls itself, and its token or user. @param {Contender} contender */

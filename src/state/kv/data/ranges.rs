@@ -41,7 +41,7 @@ impl Scanned {
     /// Fills a page from `found`, which must be in the requested order. Also counts up to `counted`
     /// entries beyond the page. `read` converts an item with its value.
     pub(in crate::kv) fn of<'a>(
-        mut found: impl Iterator<Item = (&'a [u8], &'a Item)>,
+        mut found: impl Iterator<Item = (&'a SmallBytes, &'a Item)>,
         scan: &Scan,
         page: Page,
         counted: usize,
@@ -54,8 +54,7 @@ impl Scanned {
             };
         }
         let mut builder = PageBuilder::new(scan, page);
-        let more = found
-            .any(|(key, item)| !builder.try_push(key, Bytes::copy_from_slice, item, &mut read));
+        let more = found.any(|(key, item)| !builder.try_push(key, item, &mut read));
         let count = builder.entries.len() as u64;
         let beyond = if more { 1 + found.take(counted).fold(0, |sum, _| sum + 1) } else { 0 };
         Self { entries: builder.entries, count: count + beyond, more }
@@ -86,8 +85,7 @@ impl PageBuilder {
     /// paging makes progress.
     fn try_push(
         &mut self,
-        key: &[u8],
-        own: impl FnOnce(&[u8]) -> Bytes,
+        key: &SmallBytes,
         item: &Item,
         read: impl FnOnce(&Item, Bytes) -> KeyValue,
     ) -> bool {
@@ -97,7 +95,7 @@ impl PageBuilder {
         if self.entries.len() == self.limit || is_full {
             return false;
         }
-        let key = own(key);
+        let key = key.bytes();
         self.entries.push(if self.keys_only {
             item.entry_without_value(key)
         } else {
@@ -150,8 +148,7 @@ impl<'a> Ranges<'a> {
         let mut builder = PageBuilder::new(scan, page);
         let more = self
             .between(start, end, scan.reverse)
-            // Long keys are shared, because a session may keep the result on every node.
-            .any(|(key, item)| !builder.try_push(key, |_| key.bytes(), item, &mut read));
+            .any(|(key, item)| !builder.try_push(key, item, &mut read));
         let found = builder.entries.len();
         let count = if more { count(found.saturating_add(counted)) } else { found as u64 };
         Scanned { entries: builder.entries, count, more }

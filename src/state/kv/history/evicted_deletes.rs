@@ -174,7 +174,7 @@ impl History {
     ) -> Option<Vec<Bytes>> {
         let mut keys = self.forgotten.removed_at(start, end, revision)?;
         let retained = self.removals(start, end, false).filter(|(_, at)| *at == revision);
-        keys.extend(retained.map(|(key, _)| Bytes::copy_from_slice(key)));
+        keys.extend(retained.map(|(key, _)| key.bytes()));
         Some(keys)
     }
 

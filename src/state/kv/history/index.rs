@@ -31,7 +31,7 @@ const BYTES_PER_RUN_KEY: u64 = 64 << 10;
 type PositionsByKey = OrdMap<(SmallBytes, u64), ChangePosition>;
 
 /// A removed key, and the revision of its removal.
-type Removal<'a> = (&'a [u8], u64);
+type Removal<'a> = (&'a SmallBytes, u64);
 type Removals<'a> = Box<dyn Iterator<Item = Removal<'a>> + 'a>;
 
 /// Where a change is in the history.
@@ -127,7 +127,7 @@ impl History {
     ) -> Removals<'a> {
         let listed = directed(self.listed_removals(start, end), reverse);
         self.index.runs.all.iter().fold(listed, |others, run| {
-            let changes = run.range(self, start, end).map(|it| (it.key(), it.revision));
+            let changes = run.range(self, start, end).map(|it| (&it.key, it.revision));
             merged(others, directed(changes, reverse), reverse)
         })
     }
@@ -141,7 +141,7 @@ impl History {
         // The tree does not accept a range whose end is before its start.
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(first_of(end.max(start))));
         let found = self.index.removals.range((Bound::Included(first_of(start)), end));
-        found.filter_map(|(name, place)| self.at(name, *place)).map(|it| (it.key(), it.revision))
+        found.filter_map(|(name, place)| self.at(name, *place)).map(|it| (&it.key, it.revision))
     }
 
     /// See [`trees`].

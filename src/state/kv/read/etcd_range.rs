@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
-use bytes::Bytes;
 use quorate_protocol::wire::client::rights::Listing;
 use quorate_protocol::wire::client::{KeyValue, Range};
 
@@ -160,7 +159,7 @@ impl Selection {
     }
 
     fn entry(&self, (key, item): Entry<'_>) -> KeyValue {
-        let key = Bytes::copy_from_slice(key);
+        let key = key.bytes();
         let has_value = !self.range.keys_only && item.value.as_large().is_none();
         if has_value { item.entry(key) } else { item.entry_without_value(key) }
     }

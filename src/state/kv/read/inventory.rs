@@ -2,10 +2,9 @@
 //! linear time.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound;
 
-use bytes::Bytes;
 use quorate_protocol::types::{LeaseId, TokenId};
 use quorate_protocol::wire::client::Lease;
 use quorate_protocol::wire::client::rights::Rights;
@@ -14,15 +13,16 @@ use crate::kv::access::Access;
 use crate::kv::data::Data;
 use crate::kv::data::leases::LEASE_BYTES;
 use crate::kv::history::History;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::sessions::SessionSummary;
 use crate::kv::sessions::Sessions;
 use crate::kv::space_accounting::key_bytes;
 
 /// The size of the keys with one prefix.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Folder {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Folder<'a> {
     /// The prefix.
-    pub prefix: Bytes,
+    pub prefix: &'a [u8],
     /// How many keys there are.
     pub keys: u64,
     /// The length of those keys and their values.
@@ -36,11 +36,11 @@ pub struct Folder {
 
 /// The largest folders below a prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Folders {
+pub struct Folders<'a> {
     /// The sum of all folders.
-    pub total: Folder,
+    pub total: Folder<'a>,
     /// The folders, largest first by their size plus their history. Each key counts in one folder.
-    pub rows: Vec<Folder>,
+    pub rows: Vec<Folder<'a>>,
     /// How many smaller folders there are.
     pub omitted: usize,
 }
@@ -74,9 +74,6 @@ pub struct Holder {
     pub ttl_ms: u64,
 }
 
-/// The number of keys, their length, their size towards a quota, and their bytes of history.
-type Sums = [u64; 4];
-
 /// Lists what the store holds.
 /// [`StateMachine`](crate::kv::StateMachine) documents the methods that it forwards.
 #[derive(Clone, Copy)]
@@ -107,43 +104,59 @@ impl<'a> Inventory<'a> {
         holders.collect()
     }
 
-    pub(in crate::kv) fn held(&self, most: usize) -> Vec<Lease> {
+    pub(in crate::kv) fn held(&self, most: usize, most_keys: usize) -> Vec<(Lease, u64)> {
         let leases = self.data.leases();
-        let clock_ms = self.sessions.clock_ms();
-        let listed = leases.list(None, clock_ms).into_iter().take(most);
-        listed
-            .filter_map(|lease| leases.info(LeaseId::new(lease.lease)?, clock_ms, true).ok())
-            .collect()
+        let listed = leases.list(None, self.sessions.clock_ms()).into_iter().take(most);
+        let with_keys = |lease: Lease| {
+            let id = LeaseId::new(lease.lease)?;
+            let keys = leases.keys_of(id).take(most_keys).map(SmallBytes::bytes).collect();
+            Some((Lease { keys: Some(keys), ..lease }, leases.key_count(id)))
+        };
+        listed.filter_map(with_keys).collect()
     }
 
     pub(in crate::kv) fn usage(
         &self,
-        prefix: &[u8],
+        prefix: &'a [u8],
         depth: usize,
         most: usize,
         rights: &Rights,
-    ) -> Folders {
+    ) -> Folders<'a> {
+        let mut history = BTreeMap::new();
+        for (change, _) in self.history.stamped() {
+            if change.key().starts_with(prefix) && rights.may_read(change.key()) {
+                *history.entry(folder_of(change.key(), prefix.len(), depth)).or_default() +=
+                    change.bytes();
+            }
+        }
+        let mut largest = Largest::below(prefix, most);
+        // A folder is complete at the first key that lacks its prefix. So only those around the
+        // current key are in memory, however many there are.
+        let mut open: Vec<Folder<'a>> = Vec::new();
         let keys = self.data.from(Bound::Included(prefix));
         let keys = keys.take_while(|(key, _)| key.starts_with(prefix));
-        let keys = keys.map(|(key, item)| {
-            let length = item.value.len();
-            (&key[..], [1, (key.len() + length) as u64, key_bytes(key, length), 0])
+        for (key, item) in keys.filter(|(key, _)| rights.may_read(key)) {
+            while let Some(complete) = open.pop_if(|it| !key.starts_with(it.prefix)) {
+                largest.add(complete);
+            }
+            let name = folder_of(key, prefix.len(), depth);
+            let mut folder = open.pop_if(|it| it.prefix.len() == name.len()).unwrap_or_else(|| {
+                let history_bytes = history.remove(name).unwrap_or(0);
+                Folder { prefix: name, history_bytes, ..Folder::default() }
+            });
+            folder.keys += 1;
+            folder.bytes += (key.len() + item.value.len()) as u64;
+            folder.size_bytes += key_bytes(key, item.value.len());
+            open.push(folder);
+        }
+        let emptied = history.into_iter();
+        let emptied = emptied.map(|(prefix, history_bytes)| Folder {
+            prefix,
+            history_bytes,
+            ..Folder::default()
         });
-        let changes = self.history.stamped().map(|(it, _)| (it.key(), [0, 0, 0, it.bytes()]));
-        let changes = changes.filter(|(key, _)| key.starts_with(prefix));
-        let mut total = Sums::default();
-        let mut folders: BTreeMap<&[u8], Sums> = BTreeMap::new();
-        for (key, sums) in keys.chain(changes).filter(|(key, _)| rights.may_read(key)) {
-            add(&mut total, sums);
-            add(folders.entry(folder_of(key, prefix.len(), depth)).or_default(), sums);
-        }
-        let mut rows: Vec<_> = folders.into_iter().collect();
-        rows.sort_unstable_by_key(|(name, [_, _, size, history])| (Reverse(size + history), *name));
-        Folders {
-            total: folder((prefix, total)),
-            omitted: rows.len().saturating_sub(most),
-            rows: rows.into_iter().take(most).map(folder).collect(),
-        }
+        open.into_iter().chain(emptied).for_each(|folder| largest.add(folder));
+        largest.into_folders()
     }
 
     pub(in crate::kv) fn holdings(&self) -> Vec<Holding> {
@@ -204,12 +217,37 @@ impl<'a> Inventory<'a> {
     }
 }
 
-fn add(sums: &mut Sums, more: Sums) {
-    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
+/// Keeps the largest folders, and sums up all.
+struct Largest<'a> {
+    most: usize,
+    total: Folder<'a>,
+    /// The smallest is on top.
+    kept: BinaryHeap<(Reverse<u64>, Folder<'a>)>,
+    omitted: usize,
 }
 
-fn folder((prefix, [keys, bytes, size_bytes, history_bytes]): (&[u8], Sums)) -> Folder {
-    Folder { prefix: Bytes::copy_from_slice(prefix), keys, bytes, size_bytes, history_bytes }
+impl<'a> Largest<'a> {
+    fn below(prefix: &'a [u8], most: usize) -> Self {
+        let total = Folder { prefix, ..Folder::default() };
+        Self { most, total, kept: BinaryHeap::new(), omitted: 0 }
+    }
+
+    fn add(&mut self, folder: Folder<'a>) {
+        self.total.keys += folder.keys;
+        self.total.bytes += folder.bytes;
+        self.total.size_bytes += folder.size_bytes;
+        self.total.history_bytes += folder.history_bytes;
+        self.kept.push((Reverse(folder.size_bytes + folder.history_bytes), folder));
+        if self.kept.len() > self.most {
+            self.kept.pop();
+            self.omitted += 1;
+        }
+    }
+
+    fn into_folders(self) -> Folders<'a> {
+        let rows = self.kept.into_sorted_vec().into_iter().map(|(_, folder)| folder).collect();
+        Folders { total: self.total, rows, omitted: self.omitted }
+    }
 }
 
 fn folder_of(key: &[u8], from: usize, depth: usize) -> &[u8] {

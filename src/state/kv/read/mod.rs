@@ -244,7 +244,7 @@ impl<'a> StateReader<'a> {
         let allowance = Allowance::unlimited();
         let entries = past.entries(start, end, false, &allowance);
         let written = entries.filter(|(_, item)| item.mod_revision == revision);
-        keys.extend(written.map(|(key, _)| Bytes::copy_from_slice(key)));
+        keys.extend(written.map(|(key, _)| key.bytes()));
         history.damage().is_none().then_some(keys)
     }
 

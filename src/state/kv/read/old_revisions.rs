@@ -13,6 +13,7 @@ use crate::kv::data::ranges::{Page, Scanned};
 use crate::kv::digest::Tally;
 use crate::kv::history::History;
 use crate::kv::item::Item;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::read_budget::Allowance;
 
 /// A view of the data at the current revision, or at one that the history still covers.
@@ -24,10 +25,10 @@ pub(in crate::kv) struct Past<'a> {
 }
 
 /// A key and its item.
-pub(in crate::kv) type Entry<'a> = (&'a [u8], &'a Item);
+pub(in crate::kv) type Entry<'a> = (&'a SmallBytes, &'a Item);
 
 /// A key that may have existed at the revision, and its current item.
-type Candidate<'a> = (&'a [u8], Option<&'a Item>);
+type Candidate<'a> = (&'a SmallBytes, Option<&'a Item>);
 
 type Boxed<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 
@@ -132,7 +133,7 @@ impl<'a> Past<'a> {
             let found = self.data.from(Bound::Included(start));
             Box::new(found.take_while(move |(key, _)| end.is_none_or(|end| key[..] < *end)))
         };
-        let current = allowance.limit(current).map(|(key, item)| (&key[..], Some(item)));
+        let current = allowance.limit(current).map(|(key, item)| (key, Some(item)));
         let all: Boxed<'a, _> = if self.is_current() {
             Box::new(current)
         } else {
@@ -152,7 +153,7 @@ impl<'a> Past<'a> {
 /// same order. Neither is read ahead of the other, so a short page reads little of both.
 fn merged<'a>(
     current: impl Iterator<Item = Candidate<'a>>,
-    removals: impl Iterator<Item = (&'a [u8], u64)>,
+    removals: impl Iterator<Item = (&'a SmallBytes, u64)>,
     revision: u64,
     reverse: bool,
 ) -> impl Iterator<Item = Candidate<'a>> {
@@ -161,7 +162,7 @@ fn merged<'a>(
     let mut last = None;
     std::iter::from_fn(move || {
         let next = current.peek().map(|(key, _)| *key);
-        let is_first = |(key, _): &(&[u8], u64)| {
+        let is_first = |(key, _): &(&SmallBytes, u64)| {
             next.is_none_or(|next| if reverse { *key > next } else { *key < next })
         };
         while let Some((key, removed)) = removals.next_if(is_first) {

@@ -25,7 +25,7 @@ use crate::kv::read::etcd_range::Selection;
 use crate::kv::read::inventory::{Folders, Holder, Holding};
 use crate::kv::read::op::ReadOp;
 use crate::kv::read::result::Found;
-use crate::kv::read::wait_queues::{WaitQueue, WaitQueues};
+use crate::kv::read::wait_queues::WaitQueues;
 use crate::kv::space_accounting::Growth;
 use crate::kv::totals::Summary;
 use crate::kv::{Claim, Command};
@@ -318,16 +318,22 @@ impl StateMachine {
         self.inventory().holders(most)
     }
 
-    /// Lists up to `most` leases, each with its keys.
+    /// Lists up to `most` leases, each with its first keys and the number of all.
     #[must_use]
-    pub fn held(&self, most: usize) -> Vec<Lease> {
-        self.inventory().held(most)
+    pub fn held(&self, most: usize, most_keys: usize) -> Vec<(Lease, u64)> {
+        self.inventory().held(most, most_keys)
     }
 
     /// Lists the `most` largest folders, up to `depth` slashes after `prefix`. Only keys that
     /// `rights` may read are counted.
     #[must_use]
-    pub fn usage(&self, prefix: &[u8], depth: usize, most: usize, rights: &Rights) -> Folders {
+    pub fn usage<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        depth: usize,
+        most: usize,
+        rights: &Rights,
+    ) -> Folders<'a> {
         self.inventory().usage(prefix, depth, most, rights)
     }
 
@@ -355,17 +361,11 @@ impl StateMachine {
         self.inventory().leases_of(owner)
     }
 
-    /// Lists up to `most` queues, those that have been held longest, and counts the others. Only
-    /// names that begin with `prefix`, and keys that `rights` may read, are considered. It takes
-    /// linear time.
+    /// Finds the locks and elections. Only names that begin with `prefix`, and keys that `rights` may
+    /// read, are considered. It visits all keys that have a lease.
     #[must_use]
-    pub fn wait_queues(
-        &self,
-        prefix: &[u8],
-        most: usize,
-        rights: &Rights,
-    ) -> (Vec<WaitQueue>, usize) {
-        WaitQueues::new(&self.data, self.history()).list(prefix, most, rights)
+    pub fn wait_queues(&self, prefix: &[u8], rights: &Rights) -> WaitQueues<'_> {
+        WaitQueues::new(&self.data, self.history(), prefix, rights)
     }
 }
 

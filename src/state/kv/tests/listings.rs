@@ -1,11 +1,11 @@
 //! What operators read about a store: its locks, folders, sessions and leases.
 
 use quorate_protocol::types::{LeaseId, SessionId};
-use quorate_protocol::wire::client::Grant;
 use quorate_protocol::wire::client::rights::Rights;
+use quorate_protocol::wire::client::{Grant, KeyRange, Range, with_slots};
 
 use super::*;
-use crate::kv::{Folder, WaitQueueKind, in_words};
+use crate::kv::{Folder, ReadOp, Selection, WaitQueue, WaitQueueKind, in_words};
 
 fn reading(prefixes: &[&str]) -> Rights {
     Rights::Grant(Grant { prefixes: prefixes.iter().map(|it| bytes(it)).collect(), ..Grant::all() })
@@ -41,25 +41,61 @@ fn a_lock_is_held_since_its_last_holder_left_and_the_oldest_is_listed_first() {
         lend("a/1", 1),
     ];
     replica.write_all(places.into_iter().chain([delete("a/5"), delete("a/3")]));
-    let listed = |prefix: &str, most, readable| {
-        let (lines, omitted) =
-            replica.state.wait_queues(prefix.as_bytes(), most, &reading(readable));
-        assert!(
-            lines.iter().all(|it| it.holder.entry.value == "v" && it.waiters.len() == it.waiting)
-        );
-        (
-            lines
-                .into_iter()
-                .map(|it| (it.holder.entry.key, it.holder.since, it.waiting))
-                .collect(),
-            omitted,
-        )
+    let listed = |prefix: &str, readable| -> Vec<_> {
+        let all = replica.state.wait_queues(prefix.as_bytes(), &reading(readable));
+        let row = |queue: WaitQueue<'_>| {
+            let [holder] = &queue.holders().collect::<Vec<_>>()[..] else { panic!("{queue:?}") };
+            assert_eq!(holder.entry.value, "v");
+            (holder.entry.key.clone(), holder.since, queue.waiters().len())
+        };
+        all.longest_held_first().map(row).collect()
     };
     let [a, b] = [(bytes("a/4"), 8, 2), (bytes("b/1"), 4, 0)];
-    assert_eq!(listed("", 9, &[]), (vec![b.clone(), a.clone()], 0));
-    assert_eq!(listed("", 1, &[]), (vec![b.clone()], 1));
-    assert_eq!(listed("a", 9, &[]), (vec![a], 0));
-    assert_eq!(listed("", 9, &["b"]), (vec![b], 0));
+    assert_eq!(listed("", &[]), [b.clone(), a.clone()]);
+    assert_eq!(listed("a", &[]), [a]);
+    assert_eq!(listed("", &["b"]), [b]);
+}
+
+#[test]
+fn all_holders_of_a_semaphore_hold_since_their_slots_became_free_and_show_no_mark() {
+    let mut replica = Replica::after((1..=5).map(|lease| grant(lease, 1_000)));
+    let key = |lease: u64| format!("lock/s/{lease:016x}");
+    let join = |lease, slots| {
+        let value = with_slots(key(lease).as_bytes(), b"me", slots).into();
+        WriteOp::Put { key: bytes(&key(lease)), value, return_previous: false, lease }
+    };
+    let listed = |replica: &Replica| {
+        let all = replica.state.wait_queues(b"", &reading(&[]));
+        let queue = all.longest_held_first().next().unwrap();
+        assert!(queue.holders().chain(queue.waiters()).all(|it| it.entry.value == "me"));
+        let holders: Vec<_> = queue.holders().map(|it| (it.entry.lease, it.since)).collect();
+        (queue.slots, holders, queue.waiters().len())
+    };
+    replica.write_all([join(1, 2), join(2, 2), join(3, 2), join(4, 3), join(5, 2)]);
+    assert_eq!(listed(&replica), (2, vec![(1, 2), (2, 3)], 3));
+    replica.write_all([delete(&key(1))]);
+    assert_eq!(listed(&replica), (2, vec![(2, 3), (3, 7)], 2));
+    replica.write_all([delete(&key(2))]);
+    assert_eq!(listed(&replica), (2, vec![(3, 7)], 2), "the next has other slots");
+}
+
+#[test]
+fn every_list_shares_long_keys_with_the_store_also_at_an_old_revision() {
+    let [kept, gone] = ["a", "b"].map(|letter| letter.repeat(60_000));
+    let mut replica = Replica::after([put(&kept, "v"), put(&gone, "v")]);
+    let addresses = |replica: &Replica, revision| {
+        let range = Range { revision, ..Range::of(KeyRange::all()) };
+        let whole = ReadOp::Select(Box::new(Selection::of(range.clone())));
+        [replica.state.range(&range, at_most(9)), replica.state.read(&whole)].map(|result| {
+            let Ok(Success::Range { entries, .. }) = result else { panic!("{result:?}") };
+            entries.into_iter().map(|it| (it.key.as_ptr(), it.key)).collect::<Vec<_>>()
+        })
+    };
+    let [stored, whole] = addresses(&replica, 0);
+    assert!(stored.len() == 2 && whole == stored);
+    replica.write_all([delete(&gone)]);
+    let [page, whole] = addresses(&replica, 3);
+    assert!(page.len() == 2 && page == whole && page[0] == stored[0]);
 }
 
 #[test]
@@ -68,7 +104,7 @@ fn folders_are_cut_at_their_depth_and_ordered_by_their_size_with_history() {
         Replica::after(["t/a/x/1", "t/a/y/2", "t/b/1", "t/c", "u"].map(|key| put(key, "123")));
     replica.write_all((0..50).flat_map(|_| [put("t/gone/1", ""), delete("t/gone/1")]));
     let usage = |depth, most, readable| replica.state.usage(b"t/", depth, most, &reading(readable));
-    let row = |it: &Folder| format!("{} {} {}", it.prefix.escape_ascii(), it.keys, it.bytes);
+    let row = |it: &Folder<'_>| format!("{} {} {}", it.prefix.escape_ascii(), it.keys, it.bytes);
     let rows = |depth, readable| usage(depth, 9, readable).rows.iter().map(row).collect::<Vec<_>>();
     assert_eq!(rows(1, &[]), ["t/gone/ 0 0", "t/a/ 2 20", "t/b/ 1 8", "t/ 1 6"]);
     assert_eq!(rows(2, &["t/a"]), ["t/a/x/ 1 10", "t/a/y/ 1 10"]);
@@ -86,9 +122,12 @@ fn sessions_and_leases_are_listed_with_their_times_and_sizes() {
     let holders: Vec<_> =
         state.holders(9).iter().map(|it| [it.session, it.ttl_ms, it.left_ms]).collect();
     assert_eq!(holders, [[first, 1_000, 900], [second, 2_000, 1_900]]);
-    let held: Vec<_> =
-        state.held(1).into_iter().map(|it| (it.lease, it.left_ms, it.keys)).collect();
-    assert_eq!(held, [(7, Some(800), Some(vec![bytes("k1"), bytes("k2")]))]);
+    let held: Vec<_> = state
+        .held(1, 1)
+        .into_iter()
+        .map(|(it, all)| (it.lease, it.left_ms, it.keys, all))
+        .collect();
+    assert_eq!(held, [(7, Some(800), Some(vec![bytes("k1")]), 2)]);
     let holdings: Vec<_> =
         state.holdings().iter().map(|it| (it.part, it.count, it.largest)).collect();
     assert_eq!(holdings, [("sessions", 2, Some(first)), ("leases", 2, None)]);
