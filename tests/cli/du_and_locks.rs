@@ -99,7 +99,7 @@ async fn all_holders_of_a_semaphore_are_listed_as_holding() {
 
 #[tokio::test]
 async fn reports_of_long_names_come_in_pages_and_the_commands_join_them() {
-    let cluster = Cluster::start(quorate(), 1, "");
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nkey_bytes = 65536\n");
     let client = cluster.client().await;
     let lease = client.lease_grant(Duration::from_secs(600)).await.unwrap().lease;
     for number in 0..24 {
