@@ -51,13 +51,6 @@ fn check_reads(seen: impl IntoIterator<Item = Success>) -> Result<(), String> {
 }
 
 #[test]
-fn i22_money_that_moves_is_fine_and_so_is_a_bank_that_is_not_open_yet() {
-    check_reads([nothing(1), books(2, [100; 4]), books(3, [0, 200, 100, 100])]).unwrap();
-    let within = transferred(4, vec![books(4, [50, 150, 100, 100])]);
-    check_reads([within, books(4, [50, 150, 100, 100])]).unwrap();
-}
-
-#[test]
 fn i22_money_from_nowhere_or_gone_and_debts_are_noticed() {
     check_reads([books(2, [100, 100, 100, 101])]).unwrap_err();
     check_reads([books(2, [100, 100, 100, 50])]).unwrap_err();

@@ -61,14 +61,6 @@ fn i10_a_restarted_node_must_come_to_the_same_state() {
 }
 
 #[test]
-fn i11_a_write_and_its_repetition_give_the_first_answer() {
-    let mut feed = with_session("I11");
-    let put = put(2, 1, "x");
-    feed.apply(1, &write(3, 1, &put), None, Some(&answered(3, 2)), 3).unwrap();
-    feed.apply(1, &write(4, 1, &put), None, Some(&answered(3, 2)), 4).unwrap();
-}
-
-#[test]
 fn i11_a_second_execution_is_noticed() {
     let mut feed = with_session("I11");
     let put = put(2, 1, "x");
@@ -84,13 +76,6 @@ fn i11_a_wrong_answer_and_a_missing_one_are_noticed() {
     // The session does not exist.
     let entry = write(3, 1, &put(9, 1, "x"));
     with_session("I11").apply(1, &entry, None, Some(&answered(3, 2)), 3).unwrap_err();
-}
-
-#[test]
-fn i12_the_truth_is_fine() {
-    let mut feed = posted("I12");
-    feed.apply(1, &write(3, 1, &put(2, 1, "x")), None, Some(&answered(3, 2)), 3).unwrap();
-    completed(&mut feed, &Outcome::Done(answered(3, 2).unwrap())).unwrap();
 }
 
 #[test]
@@ -154,14 +139,6 @@ fn i14_what_was_refused_for_certain_is_in_no_log() {
     let why = Refusal::NoLeader;
     feed.tell(&Fact::Refused { node: NodeId(1), ticket: Ticket(7), why }).unwrap();
     feed.stage(1, &entries(vec![write(2, 1, &command)])).unwrap_err();
-}
-
-#[test]
-fn i21_rising_ids_and_what_has_ended_are_fine() {
-    let mut feed = posted("I21");
-    completed(&mut feed, &denied()).unwrap();
-    let next = Fact::Posted { client: 1, call: 6, session: 2, id: 2, acked: 1, message: 2 };
-    feed.tell(&next).unwrap();
 }
 
 #[test]

@@ -4,14 +4,6 @@ use super::*;
 use quorate_raft::{Follower, ProgressState};
 
 #[test]
-fn i2_equal_logs_are_fine() {
-    let mut feed = Feed::of("I2");
-    feed.stage(1, &entries(vec![noop(2, 2), noop(3, 2)])).unwrap();
-    feed.stage(2, &entries(vec![noop(2, 2)])).unwrap();
-    feed.stage(2, &entries(vec![noop(3, 2)])).unwrap();
-}
-
-#[test]
 fn i2_another_payload_at_one_place_and_term_is_noticed() {
     let mut feed = Feed::of("I2");
     feed.stage(1, &entries(vec![noop(2, 2)])).unwrap();
@@ -23,17 +15,6 @@ fn i2_another_term_before_an_equal_entry_is_noticed() {
     let mut feed = Feed::of("I2");
     feed.stage(1, &entries(vec![noop(2, 2), noop(3, 3)])).unwrap();
     feed.stage(2, &entries(vec![noop(2, 3), noop(3, 3)])).unwrap_err();
-}
-
-#[test]
-fn i4_equal_commits_are_fine() {
-    let mut feed = Feed::of("I4");
-    for node in [1, 2] {
-        feed.write(node, &entries(vec![noop(2, 2)])).unwrap();
-        feed.drain(&leader(node, 2, 2, 2)).unwrap();
-        feed.apply(node, &first()[0], None, None, 0).unwrap();
-        feed.apply(node, &noop(2, 2), None, None, 0).unwrap();
-    }
 }
 
 #[test]
@@ -54,16 +35,6 @@ fn i4_an_apply_of_what_is_not_committed_is_noticed() {
 }
 
 #[test]
-fn i5_two_disks_of_three_are_enough() {
-    let mut feed = Feed::of("I5");
-    feed.write(1, &entries(vec![noop(2, 2)])).unwrap();
-    feed.write(2, &entries(vec![noop(2, 2)])).unwrap();
-    // A crashed node's disk counts.
-    feed.stop(2).unwrap();
-    feed.drain(&leader(1, 2, 2, 2)).unwrap();
-}
-
-#[test]
 fn i5_one_disk_is_not_enough_nor_is_what_waits_for_its_sync() {
     let mut feed = Feed::of("I5");
     feed.write(1, &entries(vec![noop(2, 2)])).unwrap();
@@ -78,15 +49,6 @@ fn i5_a_commit_of_an_earlier_term_by_counting_is_noticed() {
         feed.write(node, &entries(vec![noop(2, 2)])).unwrap();
     }
     feed.drain(&leader(1, 3, 2, 2)).unwrap_err();
-}
-
-#[test]
-fn i6_going_on_is_fine() {
-    let mut feed = Feed::of("I6");
-    feed.stage(1, &term(2, None)).unwrap();
-    feed.stage(1, &term(2, Some(3))).unwrap();
-    feed.drain(&follower(1, 2, 1, 1)).unwrap();
-    feed.stage(1, &term(3, None)).unwrap();
 }
 
 #[test]
@@ -108,13 +70,6 @@ fn i6_a_restart_that_forgets_its_vote_is_noticed() {
     feed.write(1, &term(3, Some(1))).unwrap();
     feed.stop(1).unwrap();
     feed.start(1, 3, None, &first()).unwrap_err();
-}
-
-#[test]
-fn i7_indexes_in_order_are_fine() {
-    let mut feed = Feed::of("I7");
-    feed.stage(1, &entries(vec![noop(2, 2)])).unwrap();
-    feed.drain(&status(1, RoleKind::Leader, 2, [0, 1, 1, 2])).unwrap();
 }
 
 #[test]
@@ -173,14 +128,6 @@ fn log(last: u64) -> Vec<Entry> {
 }
 
 #[test]
-fn i17_what_was_synced_and_any_beginning_of_the_rest_is_fine() {
-    half_written().start(1, 1, None, &log(2)).unwrap();
-    half_written().start(1, 2, Some(1), &log(2)).unwrap();
-    half_written().start(1, 2, Some(1), &log(3)).unwrap();
-    half_written().start(1, 2, Some(1), &log(4)).unwrap();
-}
-
-#[test]
 fn i17_less_than_was_synced_is_noticed() {
     half_written().start(1, 1, None, &log(1)).unwrap_err();
 }
@@ -204,14 +151,6 @@ fn believes(matches: u64) -> Status {
         last_contact: Moment(0),
     };
     Status { followers: vec![follower], ..leader(1, 2, 1, 2) }
-}
-
-#[test]
-fn i20_a_belief_that_is_so_is_fine() {
-    let mut feed = Feed::of("I20");
-    feed.write(1, &entries(vec![noop(2, 2)])).unwrap();
-    feed.write(2, &entries(vec![noop(2, 2)])).unwrap();
-    feed.drain(&believes(2)).unwrap();
 }
 
 #[test]

@@ -115,15 +115,6 @@ fn i15_a_read_within_the_lease_is_fine_and_a_later_one_is_noticed() {
 }
 
 #[test]
-fn i15_a_round_that_began_later_confirms_what_has_no_lease() {
-    let mut feed = leased();
-    ask_under_lease(&mut feed, 9_000_000);
-    feed.send(1, 3, &beat(6)).unwrap();
-    feed.send(3, 1, &Message::HeartbeatReply { term: Term(2), round: 6, last: Index(2) }).unwrap();
-    feed.release(1, 7, 2).unwrap();
-}
-
-#[test]
 fn i15_no_lease_once_another_leads_in_a_later_term() {
     let mut feed = leased();
     feed.drain(&leader(3, 3, 1, 2)).unwrap();

@@ -1,4 +1,5 @@
-//! Tests each invariant with valid and invalid sequences of facts.
+//! Tests that each invariant notices an invalid sequence of facts. Every simulated run shows that it
+//! accepts valid ones, so only the rare exceptions to a claim have a test here.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 

@@ -30,17 +30,6 @@ fn end(feed: &mut Feed) -> Result<(), String> {
 }
 
 #[test]
-fn i24_new_sessions_and_watches_are_fine_once_the_old_ones_have_ended() {
-    let mut feed = store_recreated();
-    let failure = &Failure::new(ErrorCode::Compacted, "another store");
-    feed.tell(&Fact::WatchEnded { client: 1, token: 3, failure }).unwrap();
-    feed.tell(&Fact::WatchBegan { client: 1, token: 4, revision: 1 }).unwrap();
-    deliver(&mut feed, 4).unwrap();
-    posted(&mut feed, 8).unwrap();
-    end(&mut feed).unwrap();
-}
-
-#[test]
 fn i24_a_request_in_a_session_of_the_old_store_is_noticed() {
     posted(&mut store_recreated(), 7).unwrap_err();
 }

@@ -42,15 +42,6 @@ fn deliver(feed: &mut Feed, revision: u64, events: Vec<Event>) -> Result<(), Str
 }
 
 #[test]
-fn i23_each_event_in_order_is_fine_and_so_is_progress() {
-    let mut feed = written();
-    watch(&mut feed, &from(3), 4);
-    deliver(&mut feed, 3, vec![event(3, "two")]).unwrap();
-    deliver(&mut feed, 4, vec![event(4, "three")]).unwrap();
-    deliver(&mut feed, 4, vec![]).unwrap();
-}
-
-#[test]
 fn i23_an_event_that_is_missing_doubled_or_another_is_noticed() {
     for revisions in [vec![4], vec![3, 3], vec![3, 4, 3], vec![2]] {
         let mut feed = written();
