@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_harness::{Cluster, Setup, wait_until};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role, Security};
+use rcgen::{CertificateParams, DistinguishedName, DnType, Issuer, KeyPair};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -163,8 +164,24 @@ async fn post_as(cluster: &Cluster, name: &str, path: &str, request: &Value) -> 
     String::from_utf8_lossy(&line[9..]).into_owned()
 }
 
+/// Makes the certificate `NAME-last`, whose subject has another common name before `name`.
+fn issue_with_two_names(cluster: &Cluster, name: &str) {
+    let file = |name: &str| cluster.dir.path().join("certs").join(name);
+    let read = |name| std::fs::read_to_string(file(name)).unwrap();
+    let ca_key = KeyPair::from_pem(&read("ca.key")).unwrap();
+    let ca = Issuer::from_ca_cert_pem(&read("ca.pem"), ca_key).unwrap();
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    // The list keeps one value for each type, so the first name is given by its OID.
+    params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "Users");
+    params.distinguished_name.push(DnType::CommonName, name);
+    let key = KeyPair::generate().unwrap();
+    let certificate = params.signed_by(&key, &ca).unwrap();
+    std::fs::write(file(&format!("client-{name}-last.pem")), certificate.pem()).unwrap();
+    std::fs::write(file(&format!("client-{name}-last.key")), key.serialize_pem()).unwrap();
+}
+
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_certificate_stands_for_the_token_or_user_of_its_name_if_the_owner_says_so() {
     let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\n";
     let mut cluster = Setup::new(quorate(), 1).more(tls).prepare();
@@ -188,6 +205,8 @@ async fn a_certificate_stands_for_the_token_or_user_of_its_name_if_the_owner_say
     as_root(&cluster, &["put", "a", "2"]);
     assert_eq!(put_as(&cluster, "writer", "app/a").await, "200");
     assert_eq!(put_as(&cluster, "writer", "other").await, "403");
+    issue_with_two_names(&cluster, "writer");
+    assert_eq!(put_as(&cluster, "writer-last", "app/a").await, "403", "no token by two names");
     assert_eq!(put_as(&cluster, "ann", "app/a").await, "403");
     as_root(&cluster, &["token", "revoke", "writer"]);
     assert_eq!(put_as(&cluster, "writer", "app/a").await, "403");
@@ -197,4 +216,6 @@ async fn a_certificate_stands_for_the_token_or_user_of_its_name_if_the_owner_say
     }
     assert_eq!(put_as(&cluster, "ann", "app/a").await, "200");
     assert_eq!(put_as(&cluster, "ann", "other").await, "403");
+    issue_with_two_names(&cluster, "ann");
+    assert_eq!(put_as(&cluster, "ann-last", "app/a").await, "200", "a user by the last name");
 }

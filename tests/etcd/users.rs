@@ -107,7 +107,6 @@ fn wrong_changes_are_refused_with_etcds_codes_and_texts() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn permissions_add_up_and_cover_nothing_else() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -142,7 +141,6 @@ fn permissions_add_up_and_cover_nothing_else() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_login_holds_at_every_node_and_after_restarts_until_its_password_changes() {
     let mut cluster = steady::start("");
     let nodes = [1, 2, 3].map(|id| Gateway::at(cluster.endpoint(id)));
@@ -165,7 +163,6 @@ fn a_login_holds_at_every_node_and_after_restarts_until_its_password_changes() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_watch_ends_when_its_user_loses_the_right_and_the_others_go_on() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -191,7 +188,6 @@ fn a_watch_ends_when_its_user_loses_the_right_and_the_others_go_on() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_login_token_counts_in_each_header_that_etcd_reads() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -206,8 +202,25 @@ fn a_login_token_counts_in_each_header_that_etcd_reads() {
     }
 }
 
+#[test]
+fn a_login_token_counts_neither_with_another_stores_number_nor_under_another_scheme() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    enable(&node);
+    let token = log_in(&node, "root");
+    let mut parts: Vec<_> = token.split('.').map(str::to_owned).collect();
+    parts[1] = format!("{:x}", u64::from_str_radix(&parts[1], 16).unwrap() ^ 1);
+    for (header, statuses) in [
+        (format!("Bearer {token}"), [200, 200]),
+        (format!("Bearer {}", parts.join(".")), [401, 401]),
+        (format!("Basic {token}"), [400, 401]),
+    ] {
+        let root = node.with("Authorization", &header);
+        assert_eq!([root.post("/kv/put", &key("a")).0, root.get("/v1/kv/a").0], statuses);
+    }
+}
+
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn enabling_closes_every_interface_and_the_watches_that_are_open() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -230,7 +243,6 @@ async fn enabling_closes_every_interface_and_the_watches_that_are_open() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn disabling_does_not_open_a_cluster_that_has_tokens() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));

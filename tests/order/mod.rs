@@ -17,6 +17,7 @@ use crate::etcd::steady;
 use crate::quorate;
 
 mod checkpoints;
+mod connections;
 mod log_syncs;
 mod pending;
 mod reads;

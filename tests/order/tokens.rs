@@ -1,8 +1,8 @@
 //! A call is judged by the newest tokens, also at a node that has not applied them yet.
 
-use quorate_client::{Client, Grant, Role};
+use quorate_client::{Client, Grant, KeyRange, Role};
 use quorate_harness::Cluster;
-use quorate_protocol::wire::client::{Admin, Mode, Op};
+use quorate_protocol::wire::client::{Admin, Mode, Op, Range};
 use serde_json::json;
 
 use super::pending::{Pending, http_at};
@@ -49,6 +49,31 @@ async fn a_follower_catches_up_before_it_refuses_a_new_token_or_serves_a_revoked
     three.barrier(*follower).await;
     calls.assert_silent("the tokens were applied").await;
     cluster.disk(*follower).release();
+    calls.assert_answered().await;
+}
+
+#[tokio::test]
+async fn a_read_that_waits_while_tokens_are_turned_on_shows_no_key_beyond_its_token() {
+    let (cluster, anybody) = one().await;
+    let root = anybody.create_token("root", Grant::of(Role::Admin), None).await.unwrap();
+    let root = builder(&cluster, 1).token(root).connect().await.unwrap();
+    let create = ["token", "create", "narrow", "--role", "reader", "--prefix", "app/"];
+    let narrow = cluster.quorate(&create).trimmed().success();
+    let narrow = builder(&cluster, 1).token(narrow).connect().await.unwrap();
+    // Tokens are off, so the node does not limit this client yet.
+    narrow.get(KEY).await.unwrap();
+
+    hold_applying(&cluster, 1);
+    let mut calls = Pending::default();
+    calls.start("the change", "Ok(", async move { root.set_access(Mode::Require).await });
+    cluster.disk(1).await_held_call().await;
+    let reader = narrow.clone();
+    calls.start("a get", "PermissionDenied", async move { reader.get(KEY).await });
+    let range = Op::Range(Range::of(KeyRange::prefix(KEY)));
+    calls.start("a range", "PermissionDenied", async move { narrow.call(range, None).await });
+    pause().await;
+    calls.assert_silent("the change was applied").await;
+    cluster.disk(1).release();
     calls.assert_answered().await;
 }
 

@@ -66,3 +66,44 @@ async fn warn_if_closed(gateway: &Gateway) {
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::types::TokenId;
+    use quorate_state::kv::StoredToken;
+
+    use super::*;
+
+    const FIRST: FirstTokens = FirstTokens { admin: [1; 32], join: Some([2; 32]) };
+
+    fn token(name: &str, role: Role, ends_at: u64) -> Token {
+        Token { name: name.to_owned(), grant: Grant::of(role), ends_at }
+    }
+
+    /// The next change of a store with these tokens, each with the byte that fills its hash.
+    fn next_with(tokens: &[(&Token, u8)]) -> AccessOp {
+        let stored = tokens.iter().map(|&(it, hash)| StoredToken::new(it.clone(), [hash; 32]));
+        let numbered = (1..).filter_map(TokenId::new).zip(stored).collect();
+        next_change(&Access::default().with_tokens(Mode::Off, numbered), &FIRST)
+    }
+
+    #[test]
+    fn a_store_without_a_lasting_admin_gets_the_first_one_under_a_free_name() {
+        let create = |name| AccessOp::Create { token: token(name, Role::Admin, 0), hash: [1; 32] };
+        assert_eq!(next_with(&[]), create("admin"));
+        for other in [token("admin", Role::Admin, 99), token("admin", Role::Writer, 0)] {
+            assert_eq!(next_with(&[(&other, 9)]), create("admin-2"));
+        }
+    }
+
+    #[test]
+    fn a_store_with_another_admin_gets_only_the_join_token_and_replaces_none() {
+        let admin = token("ops", Role::Admin, 0);
+        let join = token("join", Role::Monitor, 0);
+        let create = AccessOp::Create { token: join.clone(), hash: [2; 32] };
+        assert_eq!(next_with(&[(&admin, 9)]), create);
+        for known in [(&join, 8), (&token("renamed", Role::Monitor, 0), 2)] {
+            assert_eq!(next_with(&[(&admin, 9), known]), AccessOp::Set(Mode::Require));
+        }
+    }
+}

@@ -132,3 +132,26 @@ fn with_a_public_key_alone_users_log_in_by_jwts_of_any_revision() {
     node.with("Authorization", &root).ok("/auth/user/delete", &json!({"name": "ann"}));
     assert_eq!(refusal(&node, &ann), INVALID);
 }
+
+/// The issuer was trusted to name etcd's users, before the store had any token.
+#[test]
+fn a_jwt_with_etcds_claims_stands_for_no_token() {
+    let machine = Machine::new();
+    let [client, peer] = free_addresses(2).try_into().unwrap();
+    let flags = machine.flags("http", &client, &peer);
+    let issuer = Issuer::new();
+    fs::write(machine.path("key.pem"), issuer.pem()).unwrap();
+    let flags = format!("{flags} --auth-token jwt,pub-key=key.pem,sign-method=EdDSA");
+    let _running = machine.serve("one", &flags);
+    let create = ["--endpoints", &client, "token", "create", "job", "--role", "admin"];
+    let secret = run(Command::new(quorate()).args(create)).trimmed().success();
+    let node = Gateway::at(&client);
+    for (path, request) in setup_calls() {
+        node.ok(path, &request);
+    }
+    let sign = |name| issuer.sign(&json!({"username": name, "revision": 1, "exp": now() + 3_600}));
+    for token in [secret, sign("root")] {
+        assert_eq!(refusal(&node, &token), Value::Null);
+    }
+    assert_eq!(refusal(&node, &sign("job")), "etcdserver: invalid auth token");
+}

@@ -208,7 +208,6 @@ async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connection_only() {
     let three = Three::with_raft_settings("uncommitted_bytes = 4194304\n").await;
     let (mut socket, _) = three.served(None, Relay::Always).await;
@@ -230,7 +229,6 @@ async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connecti
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lagging_follower_does_not_permit_an_operator_request_by_outdated_rights() {
     let three = Three::start().await;
     let (mut socket, _) = three.served(None, Relay::Always).await;
