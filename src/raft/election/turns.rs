@@ -69,7 +69,7 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::solo::Solo;
+    use crate::tests::rig::Solo;
     use crate::types::{Index, NodeId};
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::failures::Failures;
 use super::successors::Successors;
-use crate::tests::solo::Solo;
+use crate::tests::rig::Solo;
 use crate::types::{Moment, NodeId, Term, Ticket};
 use crate::{Bid, Input, Message, Node, PriorityStep, Surroundings, Trouble};
 

@@ -4,7 +4,7 @@
 use std::assert_matches;
 
 use super::members::{accept, change, member, settled_leader};
-use super::solo::{Solo, at, messages};
+use super::rig::{Solo, at, messages};
 use crate::types::{Change, Index, MemberRole, Membership, Moment, NodeId, Term, Ticket};
 use crate::{Boot, Config, Input, Message, Node, Note, RoleKind};
 
@@ -39,7 +39,7 @@ fn a_node_with_a_new_disk_votes_for_nobody() {
 #[test]
 fn a_new_disk_takes_no_log_from_its_beginning() {
     let mut solo = blank();
-    let entries = (1..=3).map(|index| super::harness::foreign(index, 1)).collect();
+    let entries = (1..=3).map(|index| super::rig::foreign(index, 1)).collect();
     let append =
         Message::AppendEntries { term: Term(1), prev: at(0, 0), commit: Index(0), entries };
     solo.hear(2, append);

@@ -1,6 +1,6 @@
 //! Numbers that no correct node sends.
 
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{Entry, Index, Payload, Position, Term};
 use crate::{AppendOutcome, Message, Note};
 

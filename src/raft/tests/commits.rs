@@ -1,8 +1,6 @@
 //! Commit and apply, reads, and how requests end.
 
-use super::checks::Outcome;
-use super::harness::Cluster;
-use super::solo::{Solo, received};
+use super::rig::{Cluster, Outcome, Solo, received};
 use crate::types::{Index, NodeId, Term, Ticket};
 use crate::{AppendOutcome, Input, Message, Refusal, RoleKind, StepDownReason};
 

@@ -1,7 +1,6 @@
 //! Recovery from disk.
 
-use super::harness::Cluster;
-use super::solo::Solo;
+use super::rig::{Cluster, Solo};
 
 // A term lower than the log's means that the saved term was lost.
 #[test]

@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::time::Duration;
 
 use super::members::member;
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::leader::progress::Progress;
 use crate::log::applying::Applying;
 use crate::types::{Change, Index, Member, MemberRole, Membership, Moment, NodeId, Term, Ticket};

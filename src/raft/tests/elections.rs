@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::harness::Cluster;
-use super::solo::{Solo, at, messages};
+use super::rig::{Cluster, Solo, at, messages};
 use crate::types::{Moment, Term};
 use crate::{Message, RoleKind};
 

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use super::harness::foreign;
 use super::members::{accept, member};
 use super::memory::{TAIL, apply, leader, write};
-use super::solo::{Solo, at};
+use super::rig::{Solo, at, foreign};
 use crate::log::store::Fetched;
 use crate::types::{Entry, HardState, Index, Membership, Moment, NodeId, Term};
 use crate::{

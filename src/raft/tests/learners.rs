@@ -1,7 +1,7 @@
 //! Replication to learners, and when they count as caught up.
 
 use super::members::{accept, all_accept, change, member, settled_leader};
-use super::solo::Solo;
+use super::rig::Solo;
 use crate::types::{Change, Index, NodeId, Ticket};
 use crate::{Config, Effects, Input, Message};
 

@@ -1,7 +1,7 @@
 //! The promise that a voter makes when read leases are on.
 
 use super::members::member;
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{Membership, Moment, NodeId, Term};
 use crate::{Boot, Config, Message, Node};
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use super::harness::foreign;
 use super::members::{accept, member};
-use super::solo::{Solo, at, messages};
+use super::rig::{Solo, at, foreign, messages};
 use crate::log::store::Fetched;
 use crate::types::{Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Unloaded};
 use crate::{AppendOutcome, Boot, Config, Effects, Fetch, Input, Message, Node, RoleKind};

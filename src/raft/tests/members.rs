@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{
     Change, ChangeRefusal, HardState, Index, Member, Membership, Moment, NodeId, Payload, Position,
     Term, Ticket,
@@ -340,7 +340,7 @@ fn the_log_is_not_trimmed_beyond_what_the_disk_was_given() {
     let effects = solo.feed([Input::SnapshotReceived { position, membership }]);
     assert!(effects.install.expect("a verdict").accept);
     // The entries that the snapshot holds come in before the node drains again.
-    let entries = (2..=5).map(|index| super::harness::foreign(index, 1)).collect();
+    let entries = (2..=5).map(|index| super::rig::foreign(index, 1)).collect();
     let append =
         Message::AppendEntries { term: Term(1), prev: at(1, 1), commit: Index(1), entries };
     let effects = solo.feed([

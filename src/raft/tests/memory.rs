@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::harness::foreign;
 use super::members::{accept, all_accept, settled_leader};
-use super::solo::{Solo, at};
+use super::rig::{Solo, at, foreign};
 use crate::types::{Index, NodeId, Term, Ticket};
 use crate::{AppendOutcome, Effects, Input, Message};
 

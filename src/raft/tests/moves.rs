@@ -1,7 +1,7 @@
 //! A new address for a member must not cut a link that the quorum needs.
 
 use super::members::{accept, change, member, settled_leader};
-use super::solo::Solo;
+use super::rig::Solo;
 use crate::types::{Change, ChangeRefusal, Member, NodeId, Ticket};
 use crate::{Input, Refusal};
 

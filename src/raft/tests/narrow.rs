@@ -1,6 +1,6 @@
 //! Parts of messages and fast heartbeats keep a leader in power, but not for ever.
 
-use super::solo::{Solo, messages};
+use super::rig::{Solo, messages};
 use crate::types::{Index, NodeId, Term, Ticket};
 use crate::{AppendOutcome, Input, Message, RoleKind};
 

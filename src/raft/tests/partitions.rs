@@ -1,11 +1,8 @@
 //! Pre-votes, check-quorum and partial connectivity.
 
-use super::harness::Cluster;
-use super::solo::{Solo, at, messages};
+use super::rig::{Cluster, Outcome, Solo, at, messages};
 use crate::types::{Index, NodeId, Term};
 use crate::{Input, Message, Refusal};
-
-use super::checks::Outcome;
 
 // Hearing a leader blocks pre-votes for other nodes, but not for that leader.
 #[test]

@@ -3,8 +3,7 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use super::checks::Outcome;
-use super::harness::Cluster;
+use super::rig::{Cluster, Outcome};
 use crate::types::NodeId;
 use crate::{Input, Message, PriorityStep, Refusal, Surroundings, Trouble};
 

@@ -4,7 +4,7 @@
 use std::assert_matches;
 
 use super::members::{accept, all_accept, change, member, settled_leader};
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{
     Change, ChangeRefusal, Entry, HardState, Index, Membership, Moment, NodeId, Payload, Position,
     Term, Ticket,

@@ -1,8 +1,6 @@
 //! Replication and conflicts, and its bounds.
 
-use super::checks::Outcome;
-use super::harness::{Cluster, foreign};
-use super::solo::{Solo, at};
+use super::rig::{Cluster, Outcome, Solo, at, foreign};
 use crate::types::{Index, Term, Ticket};
 use crate::{AppendOutcome, Effects, Input, Message, Refusal};
 
@@ -36,7 +34,7 @@ fn repair(logs: &[Vec<u64>], follower: u64) -> usize {
     cluster.record = true;
     cluster.elect_node(1);
     cluster.settle();
-    let to = |packet: &&super::harness::Packet| packet.to == follower && is_append(&packet.message);
+    let to = |packet: &&super::rig::Packet| packet.to == follower && is_append(&packet.message);
     cluster.sent.iter().filter(to).count()
 }
 

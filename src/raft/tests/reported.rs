@@ -1,6 +1,6 @@
 //! A follower learns of a commit from the answer to a write that it forwarded, or from a notice.
 
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{Entry, Index, Payload, Term};
 use crate::{Input, Message};
 

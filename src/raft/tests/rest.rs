@@ -1,7 +1,7 @@
 //! An idle node reports when it next needs a tick. The simulator verifies that report at every
 //! tick.
 
-use super::harness::Cluster;
+use super::rig::Cluster;
 use crate::types::Moment;
 
 fn sleeps(cluster: &Cluster, id: u64) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! Tests followers that count a majority themselves, and what their leader must send them.
 
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{Entry, Index, NodeId, Payload, Term, Ticket};
 use crate::{AppendOutcome, Effects, Input, Message, Offer, Refusal, Shortcut};
 
@@ -105,7 +105,7 @@ fn reads_through_the_leader_wait_for_what_it_has_reported() {
     let mut solo = leader(1);
     assert_eq!(shortcuts(solo.sync()), [(2, stored(3)), (3, stored(3))]);
     assert_eq!(solo.hear(3, say(Shortcut::Ask(7))).messages, [(NodeId(3), offer(7, 3, 3))]);
-    let plain = super::solo::received(3, Message::ReadIndex { term: TERM, id: 8 });
+    let plain = super::rig::received(3, Message::ReadIndex { term: TERM, id: 8 });
     let began = solo.feed([Input::LeaseRead(vec![READ]), plain]);
     assert!(answer_round(&mut solo, &began).is_empty());
     let effects = solo.hear(2, accepted(3));

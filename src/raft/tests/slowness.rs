@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::harness::Cluster;
+use super::rig::Cluster;
 use crate::types::NodeId;
 use crate::{Inability, Input};
 

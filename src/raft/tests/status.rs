@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{Index, Moment, NodeId, Term, Ticket};
 use crate::{
     Config, Effects, Fetch, Inability, Input, Install, Message, NoVote, Note, Refusal, Status,

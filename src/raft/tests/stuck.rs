@@ -1,7 +1,6 @@
 //! A leader that does not apply gives way to a voter that does, and to no other.
 
-use super::checks::Outcome;
-use super::harness::Cluster;
+use super::rig::{Cluster, Outcome};
 use crate::types::NodeId;
 use crate::{Config, Input, Message, Refusal, Surroundings};
 

@@ -2,8 +2,7 @@
 
 use std::assert_matches;
 
-use super::checks::Outcome;
-use super::harness::Cluster;
+use super::rig::{Cluster, Outcome};
 use crate::{Input, Refusal, Trust};
 
 fn led_by_node_1() -> Cluster {

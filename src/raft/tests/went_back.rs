@@ -1,7 +1,7 @@
 //! A follower that runs on an older copy of its disk has lost acknowledgements, and maybe votes.
 
 use super::members::{accept, settled_leader};
-use super::solo::{Solo, at};
+use super::rig::{Solo, at};
 use crate::types::{Index, NodeId, Term, Ticket};
 use crate::{Effects, Follower, Input, Message, Note};
 

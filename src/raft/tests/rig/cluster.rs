@@ -16,47 +16,47 @@ const TICK: u64 = 10;
 
 /// A message on its way.
 #[derive(Clone, Debug)]
-pub(super) struct Packet {
-    pub(super) from: u64,
-    pub(super) to: u64,
-    pub(super) message: Message,
+pub(crate) struct Packet {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    pub(crate) message: Message,
 }
 
 /// The cluster.
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     /// Virtual milliseconds.
-    pub(super) now: u64,
-    pub(super) machines: BTreeMap<u64, Machine>,
+    pub(crate) now: u64,
+    pub(crate) machines: BTreeMap<u64, Machine>,
     packets: BTreeMap<(u64, u64), Packet>,
-    pub(super) held: Vec<Packet>,
-    pub(super) cut: BTreeSet<(u64, u64)>,
+    pub(crate) held: Vec<Packet>,
+    pub(crate) cut: BTreeSet<(u64, u64)>,
     hold: BTreeSet<(u64, u64)>,
     /// Whether a node drains only at the end of the millisecond, and not after each input.
-    pub(super) drains_late: bool,
+    pub(crate) drains_late: bool,
     /// The milliseconds that every message takes, beyond the first.
-    pub(super) latency: u64,
-    pub(super) checks: Checks,
+    pub(crate) latency: u64,
+    pub(crate) checks: Checks,
     /// Every message that was sent, when a test asks for it.
-    pub(super) sent: Vec<Packet>,
-    pub(super) record: bool,
+    pub(crate) sent: Vec<Packet>,
+    pub(crate) record: bool,
     order: u64,
     tickets: u64,
 }
 
 impl Cluster {
     /// A cluster of `size` nodes with the default settings.
-    pub(super) fn new(size: u64) -> Self {
+    pub(crate) fn new(size: u64) -> Self {
         Self::with(size, 1, |_| {})
     }
 
     /// A cluster in which `tune` adjusts each node's settings.
-    pub(super) fn with(size: u64, seed: u64, tune: impl Fn(&mut Config)) -> Self {
+    pub(crate) fn with(size: u64, seed: u64, tune: impl Fn(&mut Config)) -> Self {
         Self::from_logs(&vec![vec![]; usize::try_from(size).unwrap()], seed, tune)
     }
 
     /// A cluster whose logs have entries of these terms after the first entry.
-    pub(super) fn from_logs(logs: &[Vec<u64>], seed: u64, tune: impl Fn(&mut Config)) -> Self {
+    pub(crate) fn from_logs(logs: &[Vec<u64>], seed: u64, tune: impl Fn(&mut Config)) -> Self {
         let size = logs.len() as u64;
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
         let membership = Membership::of((1..=size).map(member).collect());
@@ -105,38 +105,38 @@ impl Cluster {
         cluster
     }
 
-    pub(super) fn moment(&self) -> Moment {
+    pub(crate) fn moment(&self) -> Moment {
         Moment(self.now * 1_000)
     }
 
-    pub(super) fn machine(&mut self, id: u64) -> &mut Machine {
+    pub(crate) fn machine(&mut self, id: u64) -> &mut Machine {
         self.machines.get_mut(&id).expect("that node exists")
     }
 
     /// The node, which must be up.
-    pub(super) fn node(&self, id: u64) -> &Node {
+    pub(crate) fn node(&self, id: u64) -> &Node {
         self.machines[&id].node.as_ref().expect("the node is up")
     }
 
-    pub(super) fn ids(&self) -> Vec<u64> {
+    pub(crate) fn ids(&self) -> Vec<u64> {
         self.machines.keys().copied().collect()
     }
 
     // ---- faults ----
 
     /// Messages from `from` to `to` are lost from now on, those on their way too.
-    pub(super) fn cut(&mut self, from: u64, to: u64) {
+    pub(crate) fn cut(&mut self, from: u64, to: u64) {
         self.cut.insert((from, to));
     }
 
     /// Cuts a link both ways.
-    pub(super) fn cut_both(&mut self, a: u64, b: u64) {
+    pub(crate) fn cut_both(&mut self, a: u64, b: u64) {
         self.cut(a, b);
         self.cut(b, a);
     }
 
     /// Cuts a node off from everyone.
-    pub(super) fn isolate(&mut self, id: u64) {
+    pub(crate) fn isolate(&mut self, id: u64) {
         for other in self.ids() {
             if other != id {
                 self.cut_both(id, other);
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     /// Leaves only the links named, both ways.
-    pub(super) fn only_links(&mut self, links: &[(u64, u64)]) {
+    pub(crate) fn only_links(&mut self, links: &[(u64, u64)]) {
         for a in self.ids() {
             for b in self.ids() {
                 if a != b && !links.contains(&(a, b)) && !links.contains(&(b, a)) {
@@ -156,18 +156,18 @@ impl Cluster {
     }
 
     /// Restores every link and delivers the held messages.
-    pub(super) fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.cut.clear();
         self.release();
     }
 
     /// Messages from `from` to `to` wait until `release`.
-    pub(super) fn hold(&mut self, from: u64, to: u64) {
+    pub(crate) fn hold(&mut self, from: u64, to: u64) {
         self.hold.insert((from, to));
     }
 
     /// Everything that was held arrives, in order.
-    pub(super) fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         self.hold.clear();
         for packet in std::mem::take(&mut self.held) {
             self.transmit(packet, 1);
@@ -175,7 +175,7 @@ impl Cluster {
     }
 
     /// The process stops. Of the writes that wait, the first `kept` had reached the disk.
-    pub(super) fn crash(&mut self, id: u64, kept: usize) {
+    pub(crate) fn crash(&mut self, id: u64, kept: usize) {
         let machine = self.machine(id);
         machine.node = None;
         let mut queue = std::mem::take(&mut machine.disk.queue);
@@ -188,7 +188,7 @@ impl Cluster {
     }
 
     /// The process starts from what its disk holds.
-    pub(super) fn restart(&mut self, id: u64) {
+    pub(crate) fn restart(&mut self, id: u64) {
         let now = self.moment();
         let machine = self.machines.get_mut(&id).expect("that node exists");
         assert!(machine.node.is_none(), "it is up");
@@ -206,20 +206,20 @@ impl Cluster {
     }
 
     /// Pauses a machine for `ms` milliseconds.
-    pub(super) fn pause(&mut self, id: u64, ms: u64) {
+    pub(crate) fn pause(&mut self, id: u64, ms: u64) {
         let until = self.now + ms;
         self.machine(id).paused_until = until;
     }
 
     // ---- requests ----
 
-    pub(super) fn ticket(&mut self) -> Ticket {
+    pub(crate) fn ticket(&mut self) -> Ticket {
         self.tickets += 1;
         Ticket(self.tickets)
     }
 
     /// Proposes a command of that many bytes (at least eight).
-    pub(super) fn propose_sized(&mut self, id: u64, bytes: usize) -> Ticket {
+    pub(crate) fn propose_sized(&mut self, id: u64, bytes: usize) -> Ticket {
         let ticket = self.ticket();
         let mut command = ticket.0.to_be_bytes().to_vec();
         command.resize(bytes.max(8), 0);
@@ -229,25 +229,25 @@ impl Cluster {
         ticket
     }
 
-    pub(super) fn propose(&mut self, id: u64) -> Ticket {
+    pub(crate) fn propose(&mut self, id: u64) -> Ticket {
         self.propose_sized(id, 8)
     }
 
-    pub(super) fn read(&mut self, id: u64) -> Ticket {
+    pub(crate) fn read(&mut self, id: u64) -> Ticket {
         let ticket = self.ticket();
         self.checks.asked_to_read(id, ticket);
         self.feed(id, Input::Read(vec![ticket]));
         ticket
     }
 
-    pub(super) fn outcome(&self, ticket: Ticket) -> Option<Outcome> {
+    pub(crate) fn outcome(&self, ticket: Ticket) -> Option<Outcome> {
         self.checks.outcome(ticket)
     }
 
     // ---- time ----
 
     /// Gives one input to a running node, which drains at once unless `drains_late` is set.
-    pub(super) fn feed(&mut self, id: u64, input: Input) {
+    pub(crate) fn feed(&mut self, id: u64, input: Input) {
         let now = self.moment();
         let machine = self.machine(id);
         let Some(node) = machine.node.as_mut() else { return };
@@ -259,7 +259,7 @@ impl Cluster {
     }
 
     /// Injects a message as if `from` had sent it.
-    pub(super) fn deliver(&mut self, from: u64, to: u64, message: Message) {
+    pub(crate) fn deliver(&mut self, from: u64, to: u64, message: Message) {
         self.feed(to, Input::Received { from: NodeId(from), message });
     }
 
@@ -350,7 +350,7 @@ impl Cluster {
     }
 
     /// Sets how long a machine's syncs take. A hung disk resumes if `delay` is not `None`.
-    pub(super) fn disk_delay(&mut self, id: u64, delay: Option<u64>) {
+    pub(crate) fn disk_delay(&mut self, id: u64, delay: Option<u64>) {
         let now = self.now;
         let disk = &mut self.machine(id).disk;
         disk.delay = delay;
@@ -361,7 +361,7 @@ impl Cluster {
     }
 
     /// One millisecond: disks, then the network, then the ticks.
-    pub(super) fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         self.now += 1;
         let now = self.now;
         let awake: Vec<u64> = self
@@ -394,14 +394,14 @@ impl Cluster {
         }
     }
 
-    pub(super) fn run(&mut self, ms: u64) {
+    pub(crate) fn run(&mut self, ms: u64) {
         for _ in 0..ms {
             self.advance();
         }
     }
 
     /// Runs until `done` holds. Panics after `ms` milliseconds.
-    pub(super) fn run_until(&mut self, ms: u64, what: &str, done: impl Fn(&Self) -> bool) {
+    pub(crate) fn run_until(&mut self, ms: u64, what: &str, done: impl Fn(&Self) -> bool) {
         for _ in 0..ms {
             if done(self) {
                 return;
@@ -413,7 +413,7 @@ impl Cluster {
 }
 
 /// An entry from before the test, distinct by index and term.
-pub(super) fn foreign(index: u64, term: u64) -> Entry {
+pub(crate) fn foreign(index: u64, term: u64) -> Entry {
     let command = Bytes::from(format!("before {index}@{term}"));
     let payload = crate::types::Payload::Command(command);
     Entry { term: Term(term), index: Index(index), payload }

@@ -7,25 +7,25 @@ use crate::{Config, Node, Persist};
 
 /// A machine's durable data and its pending writes.
 #[derive(Debug, Default)]
-pub(super) struct Disk {
-    pub(super) hard_state: HardState,
+pub(crate) struct Disk {
+    pub(crate) hard_state: HardState,
     /// The durable log, from index 1.
-    pub(super) log: Vec<Entry>,
+    pub(crate) log: Vec<Entry>,
     /// The pending writes, each with its completion time.
-    pub(super) queue: VecDeque<(u64, Persist)>,
+    pub(crate) queue: VecDeque<(u64, Persist)>,
     /// How long a sync takes, in milliseconds; `None`: it hangs.
-    pub(super) delay: Option<u64>,
+    pub(crate) delay: Option<u64>,
 }
 
 impl Disk {
-    pub(super) fn term_at(&self, index: Index) -> Option<Term> {
+    pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         match index.0.checked_sub(1) {
             None => Some(Term(0)),
             Some(offset) => self.log.get(usize::try_from(offset).unwrap()).map(|e| e.term),
         }
     }
 
-    pub(super) fn write(&mut self, persist: &Persist) {
+    pub(crate) fn write(&mut self, persist: &Persist) {
         if let Some(from) = persist.truncate_from {
             assert!(from.0 >= 1 && from.0 <= self.log.len() as u64, "a truncation of nothing");
             self.log.truncate(usize::try_from(from.0 - 1).unwrap());
@@ -42,17 +42,17 @@ impl Disk {
 
 /// One member: its disk outlives its node.
 #[derive(Debug)]
-pub(super) struct Machine {
-    pub(super) config: Config,
-    pub(super) node: Option<Node>,
-    pub(super) disk: Disk,
-    pub(super) incarnation: u64,
+pub(crate) struct Machine {
+    pub(crate) config: Config,
+    pub(crate) node: Option<Node>,
+    pub(crate) disk: Disk,
+    pub(crate) incarnation: u64,
     /// The entries this incarnation applied.
-    pub(super) applied: u64,
-    pub(super) applies: VecDeque<(u64, Index)>,
+    pub(crate) applied: u64,
+    pub(crate) applies: VecDeque<(u64, Index)>,
     /// How long applying takes, in milliseconds.
-    pub(super) apply_delay: u64,
-    pub(super) paused_until: u64,
+    pub(crate) apply_delay: u64,
+    pub(crate) paused_until: u64,
     /// The node has had an input since its last drain.
-    pub(super) dirty: bool,
+    pub(crate) dirty: bool,
 }

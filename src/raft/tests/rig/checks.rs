@@ -10,7 +10,7 @@ use crate::{AppendOutcome, Apply, Message, Node, Persist, Refusal};
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// Applied at that index.
     Applied(Index),
     /// A read that may be answered at that index.
@@ -39,7 +39,7 @@ struct Reached {
 
 /// The history that every event is checked against.
 #[derive(Debug)]
-pub(super) struct Checks {
+pub(crate) struct Checks {
     size: u64,
     /// Every entry that any disk ever held, by index and term: its payload and the term of
     /// the entry before it. If these agree, the logs are equal up to that entry (log matching).
@@ -47,7 +47,7 @@ pub(super) struct Checks {
     leaders: BTreeMap<Term, u64>,
     /// The candidate that each voter chose in each term.
     votes: BTreeMap<(u64, Term), NodeId>,
-    pub(super) committed: BTreeMap<Index, Entry>,
+    pub(crate) committed: BTreeMap<Index, Entry>,
     /// The term in which each entry was first seen committed.
     committed_in: BTreeMap<Index, Term>,
     reached: BTreeMap<u64, Reached>,
@@ -57,7 +57,7 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    pub(super) fn new(size: u64) -> Self {
+    pub(crate) fn new(size: u64) -> Self {
         Self {
             size,
             entries: BTreeMap::new(),
@@ -73,17 +73,17 @@ impl Checks {
 
     // ---- requests: each ends exactly once ----
 
-    pub(super) fn proposed(&mut self, node: u64, ticket: Ticket, command: Bytes) {
+    pub(crate) fn proposed(&mut self, node: u64, ticket: Ticket, command: Bytes) {
         let request = Request { node, command: Some(command), floor: Index(0), outcome: None };
         self.requests.insert(ticket, request);
     }
 
-    pub(super) fn asked_to_read(&mut self, node: u64, ticket: Ticket) {
+    pub(crate) fn asked_to_read(&mut self, node: u64, ticket: Ticket) {
         let floor = self.committed.last_key_value().map_or(Index(0), |(index, _)| *index);
         self.requests.insert(ticket, Request { node, command: None, floor, outcome: None });
     }
 
-    pub(super) fn outcome(&self, ticket: Ticket) -> Option<Outcome> {
+    pub(crate) fn outcome(&self, ticket: Ticket) -> Option<Outcome> {
         self.requests[&ticket].outcome
     }
 
@@ -94,7 +94,7 @@ impl Checks {
         request
     }
 
-    pub(super) fn refused(&mut self, ticket: Ticket, refusal: Refusal) {
+    pub(crate) fn refused(&mut self, ticket: Ticket, refusal: Refusal) {
         let request = self.end(ticket, Outcome::Refused(refusal));
         let Some(command) = request.command.clone() else {
             assert_ne!(refusal, Refusal::Unknown, "a read is never unknown");
@@ -106,14 +106,14 @@ impl Checks {
         }
     }
 
-    pub(super) fn read_answered(&mut self, ticket: Ticket, index: Index) {
+    pub(crate) fn read_answered(&mut self, ticket: Ticket, index: Index) {
         let request = self.end(ticket, Outcome::Read(index));
         assert!(request.command.is_none(), "{ticket:?} is no read");
         let floor = request.floor;
         assert!(index >= floor, "{ticket:?} reads at {index}, committed was {floor}");
     }
 
-    pub(super) fn applied(&mut self, node: u64, before: u64, apply: &Apply) {
+    pub(crate) fn applied(&mut self, node: u64, before: u64, apply: &Apply) {
         for (expected, entry) in (before + 1..).zip(&apply.entries) {
             assert_eq!(entry.index.0, expected, "node {node} skips or repeats an entry");
             let committed = self.committed.get(&entry.index);
@@ -139,7 +139,7 @@ impl Checks {
         }
     }
 
-    pub(super) fn crashed(&mut self, node: u64) {
+    pub(crate) fn crashed(&mut self, node: u64) {
         for request in self.requests.values_mut() {
             if request.node == node && request.outcome.is_none() {
                 request.outcome = Some(Outcome::Lost);
@@ -150,11 +150,11 @@ impl Checks {
     // ---- disks ----
 
     /// Records a disk that was filled before the test began.
-    pub(super) fn recovered(&mut self, disk: &Disk) {
+    pub(crate) fn recovered(&mut self, disk: &Disk) {
         self.know(&disk.log, Term(0));
     }
 
-    pub(super) fn persisted(&mut self, disk: &Disk, persist: &Persist) {
+    pub(crate) fn persisted(&mut self, disk: &Disk, persist: &Persist) {
         if let Some(first) = persist.entries.first() {
             let before = disk.term_at(first.index.previous()).expect("no gap");
             self.know(&persist.entries, before);
@@ -171,7 +171,7 @@ impl Checks {
         }
     }
 
-    pub(super) fn started(&mut self, id: u64, disk: &Disk) {
+    pub(crate) fn started(&mut self, id: u64, disk: &Disk) {
         let announced = self.announced.get(&id).copied().unwrap_or_default();
         assert!(disk.hard_state.term >= announced, "node {id} forgot term {announced}");
         self.reached.insert(id, Reached::default());
@@ -179,7 +179,7 @@ impl Checks {
 
     // ---- messages: nothing is promised that is not durable ----
 
-    pub(super) fn sent(
+    pub(crate) fn sent(
         &mut self,
         from: u64,
         to: NodeId,
@@ -234,7 +234,7 @@ impl Checks {
 
     // ---- nodes ----
 
-    pub(super) fn look_at(&mut self, id: u64, machines: &BTreeMap<u64, Machine>) {
+    pub(crate) fn look_at(&mut self, id: u64, machines: &BTreeMap<u64, Machine>) {
         let node = machines[&id].node.as_ref().expect("it has just drained");
         let before = self.reached[&id];
         let now = Reached { term: node.state().term(), commit: node.state().commit() };

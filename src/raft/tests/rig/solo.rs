@@ -1,6 +1,6 @@
 //! A single node whose incoming messages are scripted by the test.
 
-use super::harness::foreign;
+use super::cluster::foreign;
 use crate::types::{HardState, Index, Member, Membership, Moment, NodeId, Position, Term};
 use crate::{AppendOutcome, Boot, Config, Effects, Input, Message, Node};
 
