@@ -5,13 +5,12 @@ use std::assert_matches;
 
 use super::members::{accept, change, member, settled_leader};
 use super::rig::{Solo, at, messages};
-use crate::types::{Change, Index, MemberRole, Membership, Moment, NodeId, Term, Ticket};
-use crate::{Boot, Config, Input, Message, Node, Note, RoleKind};
+use crate::types::{Change, Index, MemberRole, Membership, NodeId, Term, Ticket};
+use crate::{Boot, Config, Input, Message, Note, RoleKind};
 
 /// Node 1 with an empty disk, about to join a cluster.
 fn blank() -> Solo {
-    let node = Node::new(Config::new(NodeId(1), 7), Boot::default(), Moment(0));
-    Solo { node, now: 0, seq: 0 }
+    Solo::start(Config::new(NodeId(1), 7), Boot::default(), 0)
 }
 
 fn says_no(effects: &crate::Effects) -> bool {

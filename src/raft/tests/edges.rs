@@ -18,9 +18,7 @@ fn ms(millis: u64) -> Duration {
 fn leader_with_a_standby() -> (Node, Moment) {
     let standby = Member { role: MemberRole::Standby, ..member(3) };
     let boot = Boot::first(Membership::of(vec![member(1), member(2), standby]));
-    let mut solo = Solo::new(3, &[], 1, None);
-    solo.node = Node::new(Config::new(NodeId(1), 7), boot, Moment(0));
-    solo.settle()
+    Solo::start(Config::new(NodeId(1), 7), boot, 0).settle()
 }
 
 /// A follower of node 2 that has applied its whole log.
@@ -120,10 +118,9 @@ fn any_one_kind_of_work_keeps_a_node_awake() {
 fn a_restarted_node_knows_its_checkpoint_and_rests_after_the_next() {
     let boot =
         Boot { state: at(1, 1), ..Boot::first(Membership::of((1..=3).map(member).collect())) };
-    let mut node = Node::new(Config::new(NodeId(1), 7), boot, Moment(0));
-    node.step(Moment(0), Input::Checkpoint);
-    assert!(node.drain(Moment(0)).is_empty() && !node.is_capturing());
-    assert_eq!(node.status().checkpoint_index, Index(1));
+    let mut solo = Solo::start(Config::new(NodeId(1), 7), boot, 0);
+    assert!(solo.feed([Input::Checkpoint]).is_empty() && !solo.node.is_capturing());
+    assert_eq!(solo.node.status().checkpoint_index, Index(1));
 
     let mut solo = follower();
     assert!(solo.feed([Input::Checkpoint]).capture && solo.node.is_capturing());

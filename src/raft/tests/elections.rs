@@ -69,7 +69,8 @@ fn a_split_vote_resolves_in_a_later_round() {
     for seed in 1..=30 {
         let mut cluster = Cluster::with(4, seed, |_| {});
         for id in 1..=4 {
-            cluster.machine(id).node.as_mut().unwrap().parts().election.set_deadline(Moment(0));
+            let solo = cluster.machine(id).solo.as_mut().unwrap();
+            solo.node.parts().election.set_deadline(Moment(0));
         }
         cluster.run_until(5_000, "a leader", |cluster| cluster.leader().is_some());
     }

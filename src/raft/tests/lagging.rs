@@ -7,9 +7,7 @@ use super::memory::{TAIL, apply, leader, write};
 use super::rig::{Solo, at, foreign};
 use crate::log::store::Fetched;
 use crate::types::{Entry, HardState, Index, Membership, Moment, NodeId, Term};
-use crate::{
-    AppendOutcome, Boot, Config, Effects, Fetch, Input, Message, Node, ProgressState, RoleKind,
-};
+use crate::{AppendOutcome, Boot, Config, Effects, Fetch, Input, Message, ProgressState, RoleKind};
 
 /// Node 1 leads three nodes with a tiny memory limit. Node 3 lacks the entries after index 2.
 fn with_a_laggard(count: u64) -> Solo {
@@ -419,10 +417,7 @@ fn what_was_kept_before_a_start_goes_with_the_first_heartbeat_or_where_space_is_
         ..Boot::default()
     };
     let config = Config { trailing_entries: TAIL, ..Config::new(NodeId(1), 7) };
-    let started = || {
-        let node = Node::new(config.clone(), boot.clone(), Moment(0));
-        Solo { node, now: 0, seq: 0 }
-    };
+    let started = || Solo::start(config.clone(), boot.clone(), 0);
     assert_eq!(started().feed([Input::ShortOfSpace(true)]).trim, Some(Index(90)));
     let term = Term(1);
     let commit = Index(100);

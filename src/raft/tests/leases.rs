@@ -2,8 +2,8 @@
 
 use super::members::member;
 use super::rig::{Solo, at};
-use crate::types::{Membership, Moment, NodeId, Term};
-use crate::{Boot, Config, Message, Node};
+use crate::types::{Membership, NodeId, Term};
+use crate::{Boot, Config, Message};
 
 /// Whether node 1 gives its vote to node 3 for a term.
 fn grants(solo: &mut Solo, term: u64, transfer: bool) -> bool {
@@ -18,8 +18,7 @@ fn grants(solo: &mut Solo, term: u64, transfer: bool) -> bool {
 fn started() -> Solo {
     let config = Config { lease_reads: true, ..Config::new(NodeId(1), 7) };
     let boot = Boot::first(Membership::of((1..=3).map(member).collect()));
-    let now = 2_000;
-    Solo { node: Node::new(config, boot, Moment(now * 1_000)), now, seq: 0 }
+    Solo::start(config, boot, 2_000)
 }
 
 #[test]

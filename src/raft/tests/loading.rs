@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::members::{accept, member};
 use super::rig::{Solo, at, foreign, messages};
 use crate::log::store::Fetched;
-use crate::types::{Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Unloaded};
-use crate::{AppendOutcome, Boot, Config, Effects, Fetch, Input, Message, Node, RoleKind};
+use crate::types::{Entry, HardState, Index, Membership, NodeId, Position, Term, Unloaded};
+use crate::{AppendOutcome, Boot, Config, Effects, Fetch, Input, Message, RoleKind};
 
 const MEMORY_BYTES: usize = 800;
 
@@ -36,7 +36,7 @@ fn started_after(boot: Boot) -> Solo {
     older.for_each(|entry| unloaded.push(&entry));
     let hard_state = HardState { term: Term(2), vote: None };
     let boot = Boot { hard_state, unloaded, entries, ..boot };
-    Solo { node: Node::new(config, boot, Moment(0)), now: 0, seq: 0 }
+    Solo::start(config, boot, 0)
 }
 
 fn read(disk: &[Entry], Fetch { peer, after, to, .. }: Fetch) -> Input {

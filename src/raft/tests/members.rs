@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::rig::{Solo, at};
 use crate::types::{
-    Change, ChangeRefusal, HardState, Index, Member, Membership, Moment, NodeId, Payload, Position,
-    Term, Ticket,
+    Change, ChangeRefusal, HardState, Index, Member, Membership, NodeId, Payload, Position, Term,
+    Ticket,
 };
-use crate::{AppendOutcome, Boot, Config, Input, Message, Node, Refusal, RoleKind};
+use crate::{AppendOutcome, Boot, Config, Input, Message, Refusal, RoleKind};
 
 /// Node 1 as the leader of `size` nodes, with the term's first entry committed.
 pub(super) fn settled_leader(size: u64) -> Solo {
@@ -188,7 +188,7 @@ fn a_transfer_waits_for_the_target_and_for_pending_writes_or_fails() {
 }
 
 /// Node 1 of three, with a log that starts after `base` and a checkpoint at `state`.
-fn restarted(base: Position, state: Position, entries: u64) -> Node {
+fn restarted(base: Position, state: Position, entries: u64) -> Solo {
     let members = Membership::of((1..=3).map(member).collect());
     let entries = (1..=entries).map(|n| crate::types::Entry {
         term: base.term,
@@ -203,24 +203,20 @@ fn restarted(base: Position, state: Position, entries: u64) -> Node {
         state_membership: Some(members),
         ..Boot::default()
     };
-    Node::new(Config::new(NodeId(1), 3), boot, Moment(0))
+    Solo::start(Config::new(NodeId(1), 3), boot, 0)
 }
 
 #[test]
 fn a_log_without_a_state_votes_and_stores_and_neither_applies_nor_campaigns() {
-    let mut node = restarted(at(100, 5), Position::default(), 3);
-    assert!(node.status().lacks_state);
-    let mut now = 0;
+    let mut solo = restarted(at(100, 5), Position::default(), 3);
+    assert!(solo.node.status().lacks_state);
     for _ in 0..300 {
-        now += 10_000;
-        node.step(Moment(now), Input::Tick);
-        let effects = node.drain(Moment(now));
+        let effects = solo.wait(10);
         assert!(effects.messages.is_empty() && effects.apply.is_none());
     }
     let heartbeat =
         Message::Heartbeat { term: Term(5), commit: Index(103), round: 1, kept_behind: Index(0) };
-    node.step(Moment(now), Input::Received { from: NodeId(2), message: heartbeat });
-    let effects = node.drain(Moment(now));
+    let effects = solo.hear(2, heartbeat);
     let wants =
         |(to, m): &(NodeId, Message)| *to == NodeId(2) && matches!(m, Message::WantSnapshot { .. });
     assert!(effects.messages.iter().any(wants));
@@ -229,17 +225,18 @@ fn a_log_without_a_state_votes_and_stores_and_neither_applies_nor_campaigns() {
     for (index, accepted) in [(99, false), (102, true)] {
         let position = at(index, 5);
         let membership = Membership::of((1..=3).map(member).collect());
-        node.step(Moment(now), Input::SnapshotReceived { position, membership });
-        let install = node.drain(Moment(now)).install.expect("a verdict");
+        let install = solo
+            .feed([Input::SnapshotReceived { position, membership }])
+            .install
+            .expect("a verdict");
         assert_eq!((install.position, install.accept), (position, accepted));
     }
-    node.step(Moment(now), Input::Installed { position: at(102, 5), rest: Duration::ZERO });
-    let effects = node.drain(Moment(now));
+    let effects = solo.feed([Input::Installed { position: at(102, 5), rest: Duration::ZERO }]);
     let applied: Vec<u64> =
         effects.apply.expect("it goes on").entries.iter().map(|e| e.index.0).collect();
     assert_eq!(applied, [103], "behind the snapshot");
     assert_eq!(
-        node.status().first_index,
+        solo.node.status().first_index,
         Index(101),
         "the log is kept: it holds the snapshot's end"
     );
@@ -247,17 +244,20 @@ fn a_log_without_a_state_votes_and_stores_and_neither_applies_nor_campaigns() {
 
 #[test]
 fn a_snapshot_that_the_log_does_not_hold_replaces_it_once_it_is_durable() {
-    let mut node = restarted(at(10, 4), at(10, 4), 5);
+    let mut solo = restarted(at(10, 4), at(10, 4), 5);
     let members = Membership::of((1..=2).map(member).collect());
     let heartbeat =
         Message::Heartbeat { term: Term(6), commit: Index(0), round: 1, kept_behind: Index(0) };
-    node.step(Moment(0), Input::Received { from: NodeId(2), message: heartbeat });
+    solo.step(Input::Received { from: NodeId(2), message: heartbeat });
     let position = at(50, 6);
-    node.step(Moment(0), Input::SnapshotReceived { position, membership: members.clone() });
-    assert!(node.drain(Moment(0)).install.expect("a verdict").accept);
-    assert_eq!(node.status().last_index, Index(15), "nothing changes before it is durable");
-    node.step(Moment(0), Input::Installed { position, rest: Duration::ZERO });
-    let effects = node.drain(Moment(0));
+    assert!(
+        solo.feed([Input::SnapshotReceived { position, membership: members.clone() }])
+            .install
+            .expect("a verdict")
+            .accept
+    );
+    assert_eq!(solo.node.status().last_index, Index(15), "nothing changes before it is durable");
+    let effects = solo.feed([Input::Installed { position, rest: Duration::ZERO }]);
     let persist = effects.persist.expect("the log changes");
     assert_eq!((persist.reset, persist.entries.len()), (Some(position), 0));
     let acks = |(to, m): &(NodeId, Message)| {
@@ -266,12 +266,17 @@ fn a_snapshot_that_the_log_does_not_hold_replaces_it_once_it_is_durable() {
             && matches!(m, Message::AppendEntriesReply { outcome: o, .. } if *o == outcome)
     };
     assert!(persist.then.iter().any(acks) && !effects.messages.iter().any(acks));
-    let status = node.status();
+    let status = solo.node.status();
     assert_eq!((status.first_index, status.commit), (Index(51), Index(50)));
     assert_eq!(status.membership, members, "the snapshot's, not the log's");
     // An older snapshot does not move the state backwards.
-    node.step(Moment(0), Input::SnapshotReceived { position: at(40, 6), membership: members });
-    assert!(!node.drain(Moment(0)).install.expect("a verdict").accept);
+    assert!(
+        !solo
+            .feed([Input::SnapshotReceived { position: at(40, 6), membership: members }])
+            .install
+            .expect("a verdict")
+            .accept
+    );
 }
 
 #[test]

@@ -6,10 +6,10 @@ use std::assert_matches;
 use super::members::{accept, all_accept, change, member, settled_leader};
 use super::rig::{Solo, at};
 use crate::types::{
-    Change, ChangeRefusal, Entry, HardState, Index, Membership, Moment, NodeId, Payload, Position,
-    Term, Ticket,
+    Change, ChangeRefusal, Entry, HardState, Index, Membership, NodeId, Payload, Position, Term,
+    Ticket,
 };
-use crate::{AppendOutcome, Boot, Config, Effects, Input, Message, Node, Refusal, RoleKind};
+use crate::{AppendOutcome, Boot, Config, Effects, Input, Message, Refusal, RoleKind};
 
 /// Node 1 with these memberships as its log, from index 1 on, in term 1; and a state up to
 /// `applied`.
@@ -25,7 +25,7 @@ fn with_memberships(memberships: Vec<Membership>, applied: u64) -> Solo {
         state: at(applied, 1),
         ..Boot::default()
     };
-    Solo { node: Node::new(Config::new(NodeId(1), 7), boot, Moment(0)), now: 0, seq: 0 }
+    Solo::start(Config::new(NodeId(1), 7), boot, 0)
 }
 
 fn members(ids: &[u64]) -> Membership {

@@ -179,10 +179,8 @@ fn a_read_of_an_uncommitted_index_ends_with_the_commit_or_the_term() {
 
 #[test]
 fn a_node_without_a_log_neither_confirms_nor_counts_itself() {
-    let mut solo = follower(3);
-    let config = solo.node.config().clone();
-    solo.node = crate::Node::new(config, <_>::default(), <_>::default());
-    solo.seq = 0;
+    let config = follower(3).node.config().clone();
+    let mut solo = Solo::start(config, crate::Boot::default(), 0);
     let commit = Index(0);
     solo.hear(2, Message::Heartbeat { term: TERM, commit, round: 1, kept_behind: commit });
     solo.sync();

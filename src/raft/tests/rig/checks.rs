@@ -223,7 +223,7 @@ impl Checks {
         let AppendOutcome::Accepted(index) = outcome else { return };
         let held = disk.term_at(index);
         assert!(held.is_some(), "node {from} acknowledges {index}, which is not durable");
-        if let Some(leader) = &machines[&to.0].node
+        if let Some(leader) = machines[&to.0].node()
             && leader.state().term() == term
             && leader.leads()
         {
@@ -235,7 +235,7 @@ impl Checks {
     // ---- nodes ----
 
     pub(crate) fn look_at(&mut self, id: u64, machines: &BTreeMap<u64, Machine>) {
-        let node = machines[&id].node.as_ref().expect("it has just drained");
+        let node = machines[&id].node().expect("it has just drained");
         let before = self.reached[&id];
         let now = Reached { term: node.state().term(), commit: node.state().commit() };
         assert!(now.term >= before.term, "node {id}: the term falls");

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
+use super::Solo;
 use super::checks::{Checks, Outcome};
 use super::machine::{Disk, Machine};
 use crate::types::{Entry, HardState, Index, Member, Membership, Moment, NodeId, Term, Ticket};
@@ -90,7 +91,7 @@ impl Cluster {
             cluster.checks.recovered(&disk);
             let machine = Machine {
                 config,
-                node: None,
+                solo: None,
                 disk,
                 incarnation: 0,
                 applied: 0,
@@ -115,7 +116,7 @@ impl Cluster {
 
     /// The node, which must be up.
     pub(crate) fn node(&self, id: u64) -> &Node {
-        self.machines[&id].node.as_ref().expect("the node is up")
+        self.machines[&id].node().expect("the node is up")
     }
 
     pub(crate) fn ids(&self) -> Vec<u64> {
@@ -177,7 +178,7 @@ impl Cluster {
     /// The process stops. Of the writes that wait, the first `kept` had reached the disk.
     pub(crate) fn crash(&mut self, id: u64, kept: usize) {
         let machine = self.machine(id);
-        machine.node = None;
+        machine.solo = None;
         let mut queue = std::mem::take(&mut machine.disk.queue);
         queue.truncate(kept);
         for (_, persist) in queue {
@@ -189,16 +190,15 @@ impl Cluster {
 
     /// The process starts from what its disk holds.
     pub(crate) fn restart(&mut self, id: u64) {
-        let now = self.moment();
         let machine = self.machines.get_mut(&id).expect("that node exists");
-        assert!(machine.node.is_none(), "it is up");
+        assert!(machine.solo.is_none(), "it is up");
         let disk = &machine.disk;
         let boot =
             Boot { hard_state: disk.hard_state, entries: disk.log.clone(), ..Boot::default() };
         machine.incarnation += 1;
         let mut config = machine.config.clone();
         config.seed = config.seed * 31 + machine.incarnation;
-        machine.node = Some(Node::new(config, boot, now));
+        machine.solo = Some(Solo::start(config, boot, self.now));
         machine.applied = 0;
         machine.paused_until = 0;
         self.checks.started(id, disk);
@@ -248,10 +248,10 @@ impl Cluster {
 
     /// Gives one input to a running node, which drains at once unless `drains_late` is set.
     pub(crate) fn feed(&mut self, id: u64, input: Input) {
-        let now = self.moment();
+        let now = self.now;
         let machine = self.machine(id);
-        let Some(node) = machine.node.as_mut() else { return };
-        node.step(now, input);
+        let Some(solo) = machine.solo_at(now) else { return };
+        solo.step(input);
         machine.dirty = true;
         if !self.drains_late {
             self.drain(id);
@@ -264,11 +264,11 @@ impl Cluster {
     }
 
     fn drain(&mut self, id: u64) {
-        let now = self.moment();
+        let now = self.now;
         let machine = self.machine(id);
         machine.dirty = false;
-        let Some(node) = machine.node.as_mut() else { return };
-        let effects = node.drain(now);
+        let Some(solo) = machine.solo_at(now) else { return };
+        let effects = solo.feed([]);
         self.carry_out(id, effects);
         self.checks.look_at(id, &self.machines);
     }
@@ -367,7 +367,7 @@ impl Cluster {
         let awake: Vec<u64> = self
             .machines
             .iter()
-            .filter(|(_, machine)| machine.node.is_some() && machine.paused_until <= now)
+            .filter(|(_, machine)| machine.solo.is_some() && machine.paused_until <= now)
             .map(|(id, _)| *id)
             .collect();
         for id in &awake {
@@ -379,7 +379,7 @@ impl Cluster {
             }
             let packet = entry.remove();
             let machine = &self.machines[&packet.to];
-            if machine.node.is_some() && machine.paused_until > now {
+            if machine.solo.is_some() && machine.paused_until > now {
                 self.order += 1;
                 self.packets.insert((machine.paused_until, self.order), packet);
             } else if !self.cut.contains(&(packet.from, packet.to)) {

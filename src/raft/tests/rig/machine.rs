@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::Solo;
 use crate::types::{Entry, HardState, Index, Term};
 use crate::{Config, Node, Persist};
 
@@ -44,7 +45,8 @@ impl Disk {
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) config: Config,
-    pub(crate) node: Option<Node>,
+    /// `None` while the node is down.
+    pub(crate) solo: Option<Solo>,
     pub(crate) disk: Disk,
     pub(crate) incarnation: u64,
     /// The entries this incarnation applied.
@@ -55,4 +57,17 @@ pub(crate) struct Machine {
     pub(crate) paused_until: u64,
     /// The node has had an input since its last drain.
     pub(crate) dirty: bool,
+}
+
+impl Machine {
+    pub(crate) fn node(&self) -> Option<&Node> {
+        self.solo.as_ref().map(|solo| &solo.node)
+    }
+
+    /// The running node, with its clock set to `now`.
+    pub(crate) fn solo_at(&mut self, now: u64) -> Option<&mut Solo> {
+        let solo = self.solo.as_mut()?;
+        solo.now = now;
+        Some(solo)
+    }
 }

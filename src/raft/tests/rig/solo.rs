@@ -1,11 +1,13 @@
-//! A single node whose incoming messages are scripted by the test.
+//! Drives a single node.
 
 use super::cluster::foreign;
 use crate::types::{HardState, Index, Member, Membership, Moment, NodeId, Position, Term};
 use crate::{AppendOutcome, Boot, Config, Effects, Input, Message, Node};
 
+#[derive(Clone, Debug)]
 pub(crate) struct Solo {
     pub(crate) node: Node,
+    /// Virtual milliseconds.
     pub(crate) now: u64,
     /// The number of the last `Persist`.
     pub(crate) seq: u64,
@@ -17,14 +19,18 @@ pub(crate) fn at(index: u64, term: u64) -> Position {
 }
 
 impl Solo {
+    /// Starts a node from what its disk holds.
+    pub(crate) fn start(config: Config, boot: Boot, now: u64) -> Self {
+        Self { node: Node::new(config, boot, Moment(now * 1_000)), now, seq: 0 }
+    }
+
     /// Node 1 of `size` nodes, with entries of these terms after the first entry.
     pub(crate) fn new(size: u64, terms: &[u64], term: u64, vote: Option<u64>) -> Self {
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
         let mut boot = Boot::first(Membership::of((1..=size).map(member).collect()));
         boot.entries.extend((2..).zip(terms).map(|(index, term)| foreign(index, *term)));
         boot.hard_state = HardState { term: Term(term), vote: vote.map(NodeId) };
-        let node = Node::new(Config::new(NodeId(1), 7), boot, Moment(0));
-        Self { node, now: 0, seq: 0 }
+        Self::start(Config::new(NodeId(1), 7), boot, 0)
     }
 
     /// A leader of three whose followers have just stored its whole log, and that moment.
@@ -44,13 +50,17 @@ impl Solo {
         (self.node, Moment(self.now * 1_000))
     }
 
+    /// Gives the node an input. Its effects wait for the next [`Self::feed`].
+    pub(crate) fn step(&mut self, input: Input) {
+        self.node.step(Moment(self.now * 1_000), input);
+    }
+
     /// Steps through all inputs, then drains once.
     pub(crate) fn feed(&mut self, inputs: impl IntoIterator<Item = Input>) -> Effects {
-        let now = Moment(self.now * 1_000);
         for input in inputs {
-            self.node.step(now, input);
+            self.step(input);
         }
-        let effects = self.node.drain(now);
+        let effects = self.node.drain(Moment(self.now * 1_000));
         if let Some(persist) = &effects.persist {
             assert_eq!(persist.seq, self.seq + 1, "persists are numbered one by one");
             self.seq = persist.seq;
@@ -84,15 +94,21 @@ impl Solo {
         panic!("no election timeout");
     }
 
-    /// Makes this node the leader of the next term, with its no-op durable. No follower has
-    /// accepted the no-op yet.
-    pub(crate) fn lead(&mut self) -> Term {
-        self.time_out();
+    /// Makes this pre-candidate a candidate of the next term, with its own vote durable.
+    pub(crate) fn win_pre_vote(&mut self) -> Term {
         let term = self.node.state().term().next();
         for from in 2..=self.node.state().membership().members.len() as u64 {
             self.hear(from, Message::PreVoteReply { term, granted: true });
         }
         self.sync();
+        term
+    }
+
+    /// Makes this node the leader of the next term, with its no-op durable. No follower has
+    /// accepted the no-op yet.
+    pub(crate) fn lead(&mut self) -> Term {
+        self.time_out();
+        let term = self.win_pre_vote();
         for from in 2..=self.node.state().membership().members.len() as u64 {
             self.hear(from, Message::RequestVoteReply { term, granted: true });
         }

@@ -3,11 +3,12 @@
 use super::checks::Outcome;
 use super::cluster::Cluster;
 use super::machine::Machine;
+use crate::Node;
 use crate::types::{Index, Moment, Ticket};
 
 impl Cluster {
     pub(crate) fn is_leader(&self, id: u64) -> bool {
-        self.machines[&id].node.as_ref().is_some_and(|n| n.leads())
+        self.machines[&id].node().is_some_and(Node::leads)
     }
 
     /// The leader of the highest term, among the leaders that have committed in their own term.
@@ -25,9 +26,9 @@ impl Cluster {
     /// Makes this node's election timer fire now, and disables the timers of all other nodes.
     pub(crate) fn campaign(&mut self, id: u64) {
         for other in self.ids() {
-            if let Some(node) = &mut self.machine(other).node {
+            if let Some(solo) = &mut self.machine(other).solo {
                 let due = if other == id { 0 } else { u64::MAX };
-                node.parts().election.set_deadline(Moment(due));
+                solo.node.parts().election.set_deadline(Moment(due));
             }
         }
     }
@@ -46,7 +47,7 @@ impl Cluster {
     pub(crate) fn all_equal(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let last = self.node(leader).log().last();
-        let up = self.machines.values().filter_map(|machine| machine.node.as_ref());
+        let up = self.machines.values().filter_map(Machine::node);
         up.clone().all(|node| {
             node.log().last() == last
                 && node.state().commit() == last.index
@@ -63,7 +64,7 @@ impl Cluster {
 
     /// One line per node, for failure messages.
     pub(crate) fn picture(&self) -> String {
-        let line = |(id, machine): (&u64, &Machine)| match &machine.node {
+        let line = |(id, machine): (&u64, &Machine)| match machine.node() {
             None => format!("  {id}: down\n"),
             Some(node) => {
                 let s = node.status();
