@@ -1,6 +1,5 @@
-//! Checks the core against its specifications: the Raft paper, golden scripts and the protocol.
+//! Checks the core against its specifications: golden scripts of Raft, and the protocol.
 
-mod paper;
 mod protocol_doc;
 mod script;
 mod scripts;

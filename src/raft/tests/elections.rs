@@ -34,6 +34,10 @@ fn a_node_waits_a_full_timeout_of_its_own_before_it_campaigns() {
     }
     let early = drawn.iter().filter(|ms| **ms < 750).count();
     assert!((50..100).contains(&early), "skewed: {early} of 150 in the first half");
+    for fifth in 5..10 {
+        let count = drawn.iter().filter(|ms| **ms / 100 == fifth).count();
+        assert!((15..=45).contains(&count), "skewed: {count} of 150 from {fifth}00 ms");
+    }
 }
 
 // A timeout is not reused for the next election.

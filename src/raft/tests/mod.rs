@@ -24,6 +24,7 @@ mod replication;
 mod reported;
 mod rest;
 pub(crate) mod rig;
+mod rules;
 mod shortcuts;
 mod slowness;
 mod status;
