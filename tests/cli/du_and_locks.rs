@@ -122,9 +122,10 @@ async fn reports_of_long_names_come_in_pages_and_the_commands_join_them() {
     assert_eq!(json(&cluster, "du --limit 20")["omitted"], 4);
 }
 
-#[test]
-fn a_refusal_quotes_little_of_a_long_parameter() {
+#[tokio::test]
+async fn a_refusal_quotes_little_of_a_long_parameter() {
     let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
     let request = format!("GET /v1/usage?{}=1", "x".repeat(30_000));
     let (status, body) = http(cluster.endpoint(1), &request, b"").unwrap();
     assert!(status == 400 && body.len() < 3_000 && body.contains("it takes `prefix`"), "{body}");
