@@ -256,7 +256,7 @@ pub(crate) fn of_release() -> Vec<&'static Step> {
 }
 
 /// The checks that take too long for a release.
-pub(crate) static CAMPAIGNS: [Step; 8] = [
+pub(crate) static CAMPAIGNS: [Step; 9] = [
     Step {
         name: "macos",
         summary: "the Rust code and its tests pass the type check for macOS",
@@ -308,6 +308,15 @@ pub(crate) static CAMPAIGNS: [Step; 8] = [
         ],
         work: Work::Alone(
             ".ci/measure dist drift; .ci/measure release drift; .ci/measure dist mixed",
+        ),
+    },
+    Step {
+        name: "search",
+        summary: "no drawn call costs a node twice its charge, in about an hour of climbing",
+        needs: &[prerequisites::C],
+        work: Work::Alone(
+            "QUORATE_SEED=${QUORATE_SEED:-$(date +%s)} QUORATE_CASES=5000 QUORATE_RATIO=2 \
+             cargo test --test search -- --ignored --nocapture",
         ),
     },
     Step {
