@@ -1,7 +1,7 @@
 //! A store that was replaced: I24 and I45.
 
 use super::*;
-use quorate_protocol::wire::client::{ErrorCode, Events, Failure, Success};
+use quorate_protocol::wire::client::{Events, Success};
 
 /// A client has a session and a watch, and then the store is recreated.
 fn store_recreated() -> Feed {
