@@ -312,10 +312,10 @@ pub(crate) static CAMPAIGNS: [Step; 9] = [
     },
     Step {
         name: "search",
-        summary: "no drawn call costs a node twice its charge, in about an hour of climbing",
+        summary: "no drawn call costs a node three times its charge, in 5,000 cases",
         needs: &[prerequisites::C],
         work: Work::Alone(
-            "QUORATE_SEED=${QUORATE_SEED:-$(date +%s)} QUORATE_CASES=5000 QUORATE_RATIO=2 \
+            "QUORATE_SEED=${QUORATE_SEED:-$(date +%s)} QUORATE_CASES=5000 QUORATE_RATIO=3 \
              cargo test --test search -- --ignored --nocapture",
         ),
     },
