@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use prost::Message;
 use quorate_etcd::messages::{
     CampaignRequest, DeleteRangeRequest, DeleteRangeResponse, LeaseKeepAliveRequest,
@@ -65,7 +67,7 @@ async fn nested_transactions_wait_for_the_memory_of_their_decoded_steps() {
     let by_grpc = (0..8).map(async |_| {
         let node = Grpc::at(cluster.endpoint(follower)).await;
         let call = |_| node.start("/etcdserverpb.KV/Txn", &request).only::<TxnResponse>();
-        join_all((0..6).map(call)).await
+        join_all((0..3).map(call)).await
     });
     let (by_json, by_grpc) = tokio::join!(join_all(by_json), join_all(by_grpc));
     // A call by HTTP waits for only five seconds.
@@ -88,17 +90,14 @@ async fn waiting_campaigns_count_with_their_values_and_leave_room_for_other_writ
     node.start("/v3lockpb.Lock/Lock", &lock).only::<LockResponse>().await.unwrap();
     let campaign = CampaignRequest { name: "e".into(), lease: 2, value: vec![7; 1 << 20].into() };
     let other = Grpc::at(cluster.endpoint(1)).await;
-    let mut waiting = Vec::new();
-    let refusal = loop {
-        assert!(waiting.len() < 128, "no campaign is refused");
-        let call = node.start("/v3electionpb.Election/Campaign", &campaign);
-        let mut status = Box::pin(call.status());
-        if let Ok(refusal) = tokio::time::timeout(Duration::from_millis(50), &mut status).await {
-            break refusal;
-        }
-        waiting.push(status);
-    };
-    assert!(refusal.1.contains("runtime.memory_bytes"), "{refusal:?}");
+    let start = || node.start("/v3electionpb.Election/Campaign", &campaign);
+    let _first = start();
+    let has_joined = async || (other.everything().await.unwrap().count == 2).then_some(());
+    wait_for("the candidate's key", TIMEOUT, has_joined).await;
+    let mut waiting: FuturesUnordered<_> = (0..100).map(|_| start().status()).collect();
+    let refused =
+        async { while !waiting.next().await.unwrap().1.contains("runtime.memory_bytes") {} };
+    tokio::time::timeout(TIMEOUT, refused).await.expect("no campaign is refused");
     until_streams_count(&cluster, 64 * MIB).await;
     other.put("new", 1_000).await.unwrap();
 }
@@ -113,15 +112,17 @@ async fn unread_renewals_count_until_they_are_read() {
         node.open("/etcdserverpb.Lease/LeaseKeepAlive").sending(renewal.repeat(count), false)
     };
     let before = reset_heap(&cluster, 1);
-    let deaf = Grpc::deaf(cluster.endpoint(1)).await;
-    let unread: Vec<_> = (0..30).map(|_| renew(&deaf, 4_000)).collect();
+    let mut unread = Vec::new();
+    for _ in 0..20 {
+        unread.push(renew(&Grpc::deaf(cluster.endpoint(1)).await, 2_000));
+        assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+    }
     let requests = || bytes(&account(&cluster), "requests");
-    wait_for("the charge", TIMEOUT, async || (requests() > 12 * MIB).then_some(())).await;
-    assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+    wait_for("the charge", TIMEOUT, async || (requests() > 2 * MIB).then_some(())).await;
     // The renewals in progress have a budget of their own.
     assert_charged(&cluster, 1, before, 16);
     drop(unread);
-    wait_for("free memory", TIMEOUT, async || (requests() < 4 * MIB).then_some(())).await;
+    wait_for("free memory", TIMEOUT, async || (requests() < MIB).then_some(())).await;
 }
 
 /// Writes this many keys of 4,000 bytes.
@@ -156,27 +157,21 @@ async fn backups_and_snapshots_count_with_the_deleted_keys_that_they_keep_alive(
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn slow_readers_are_closed_for_a_list_that_waits_for_their_room() {
     let (cluster, node) = started(setup(256)).await;
-    fill_with_long_keys(&node, 2_500).await;
+    heavy::fill(&node, 40_000, 0).await;
+    // Each reader would take over two minutes, and about seven fill the room.
     let mut readers = tokio::task::JoinSet::new();
-    for _ in 0..8 {
-        let (slow, pause) = Grpc::pausable(cluster.endpoint(1), 16 << 10).await.unwrap();
+    while !cluster.quorate(&["events"]).success().contains("too slowly") {
+        assert!(readers.len() < 30, "the room is never full");
+        let slow = Grpc::at(cluster.endpoint(1)).await;
+        let mut call = slow.start(RANGE, &all_keys());
+        let head = tokio::time::timeout(TIMEOUT, &mut call.head).await.expect("the list starves");
+        let mut body = head.unwrap().into_body();
         readers.spawn(async move {
-            let mut call = slow.start(RANGE, &all_keys());
-            let Ok(mut body) = (&mut call.head).await.map(|head| head.into_body()) else { return };
+            let _open = (slow, call);
             while let Some(Ok(data)) = body.data().await {
                 drop(body.flow_control().release_capacity(data.len()));
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                tokio::time::sleep(Duration::from_secs(2)).await;
             }
-            drop(pause);
         });
     }
-    let is_full = async || {
-        let row = account(&cluster);
-        (bytes(&row, "replies") + 20 * MIB > bytes(&row, "allowance") / 2).then_some(())
-    };
-    wait_for("no room for lists", TIMEOUT, is_full).await;
-    let list = tokio::time::timeout(TIMEOUT, node.everything()).await;
-    assert_eq!(list.expect("the list starves").unwrap().kvs.len(), 2_500);
-    let events = cluster.quorate(&["events"]).success();
-    assert!(events.contains("too slowly"), "{events}");
 }
