@@ -67,6 +67,7 @@ mod watches;
 mod without_store;
 
 pub(crate) use answer_room::{UNKNOWN_BYTES, bytes_in_files, expected_of_page};
+pub use backups::Download;
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
 pub(crate) use route_batch::Batch;

@@ -49,6 +49,7 @@ impl Batch {
     fn add(&mut self, outcomes: Vec<(u64, Outcome)>) {
         let mut bytes = size_of_val(&outcomes[..]);
         for (_, outcome) in &outcomes {
+            bytes += outcome.result.as_ref().map_or(0, steps_bytes);
             match &outcome.result {
                 Ok(Success::Status(_) | Success::Members(_)) => bytes += REPORT_BYTES,
                 Err(failure) => bytes += failure.message.len(),
@@ -60,6 +61,12 @@ impl Batch {
         self.charge.add(bytes);
         self.outcomes.extend(outcomes);
     }
+}
+
+/// The memory of the results of a transaction's steps, at all levels.
+fn steps_bytes(success: &Success) -> usize {
+    let Success::Transaction { results, .. } = success else { return 0 };
+    size_of_val(&results[..]) + results.iter().map(steps_bytes).sum::<usize>()
 }
 
 impl UnsentAnswers {

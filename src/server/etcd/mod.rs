@@ -62,7 +62,7 @@ pub(crate) struct Shared {
     /// Lets one hash be computed at a time, because each holds a copy of the state.
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
-    grpc: grpc::Common,
+    health_watchers: grpc::health::Watchers,
     pub(crate) unfinished_calls: unfinished_calls::UnfinishedCalls,
     series: Arc<metrics::Series>,
 }
@@ -81,7 +81,7 @@ impl Shared {
             raised_alarms: Mutex::default(),
             hashing: Arc::new(Semaphore::new(1)),
             passwords: auth::Hashing::new(settings.room.table.total),
-            grpc: grpc::Common::default(),
+            health_watchers: grpc::health::Watchers::default(),
             unfinished_calls: unfinished_calls::UnfinishedCalls::default(),
             series: Arc::new(metrics::Series::new()),
         }
