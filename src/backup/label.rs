@@ -4,7 +4,7 @@
 //! does not know (age-encryption.org/v1, "Recipient stanza").
 //!
 //! ```text
-//! -> quorate CLUSTER STORE REVISION HAS_KEYS
+//! -> quorate CLUSTER STORE REVISION KEYS
 //! ```
 
 use std::cell::Cell;
@@ -66,8 +66,8 @@ pub(crate) struct Labelling<'a>(pub(crate) &'a dyn age::Recipient, pub(crate) La
 
 impl age::Recipient for Labelling<'_> {
     fn wrap_file_key(&self, key: &FileKey) -> Result<(Vec<Stanza>, HashSet<String>), EncryptError> {
-        let Self(recipient, Label { cluster, store, revision, has_keys }) = self;
-        let args = [cluster.0, store.0, *revision, u64::from(*has_keys)].map(|it| it.to_string());
+        let Self(recipient, Label { cluster, store, revision, keys }) = self;
+        let args = [cluster.0, store.0, *revision, *keys].map(|it| it.to_string());
         let (mut stanzas, kinds) = recipient.wrap_file_key(key)?;
         stanzas.push(Stanza { tag: TAG.to_owned(), args: args.into(), body: Vec::new() });
         Ok((stanzas, kinds))
@@ -84,7 +84,7 @@ impl age::Identity for LabelReader {
             stanza.args.iter().map(|it| it.parse().ok()).collect::<Option<_>>()?;
         if let (TAG, &[cluster, store, revision, keys]) = (stanza.tag.as_str(), &numbers[..]) {
             let (cluster, store) = (ClusterId(cluster), StoreId(store));
-            self.0.set(Some(Label { cluster, store, revision, has_keys: keys > 0 }));
+            self.0.set(Some(Label { cluster, store, revision, keys }));
         }
         None
     }

@@ -18,8 +18,8 @@ pub struct Label {
     pub store: StoreId,
     /// The store's revision.
     pub revision: u64,
-    /// Whether there is any key.
-    pub has_keys: bool,
+    /// The number of keys.
+    pub keys: u64,
 }
 
 impl Label {
@@ -27,7 +27,7 @@ impl Label {
     #[must_use]
     pub fn of(head: &Head) -> Self {
         let Head { cluster_id: cluster, store, revision, keys, .. } = *head;
-        Self { cluster, store, revision, has_keys: keys > 0 }
+        Self { cluster, store, revision, keys }
     }
 
     /// Whether this backup may take the place of `old`.
@@ -41,8 +41,9 @@ impl Label {
             Err("is of another store")
         } else if old.revision > self.revision {
             Err("has a later revision than the new backup")
-        } else if old.has_keys && !self.has_keys {
-            Err("has keys, and the new backup has none")
+        } else if self.keys < old.keys.div_ceil(2) {
+            // An emptied store still has the keys of locks and registrations.
+            Err("has over twice as many keys as the new backup")
         } else {
             Ok(())
         }
@@ -76,10 +77,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_later_backup_of_the_same_store_that_is_not_emptied_succeeds_another() {
-        let old = Label { cluster: ClusterId(1), store: StoreId(7), revision: 5, has_keys: true };
-        let later = Label { revision: 6, ..old };
-        let empty = Label { has_keys: false, ..later };
+    fn only_a_later_backup_of_the_same_store_that_has_half_the_keys_succeeds_another() {
+        let old = Label { cluster: ClusterId(1), store: StoreId(7), revision: 5, keys: 9 };
+        let later = Label { revision: 6, keys: 5, ..old };
+        let empty = Label { keys: 0, ..later };
         let nameless = Label { store: StoreId::UNKNOWN, ..old };
         for (new, old) in [(old, old), (later, old), (empty, empty), (later, empty)] {
             assert_eq!(new.succeeds(old), Ok(()), "{new:?} after {old:?}");
@@ -87,6 +88,8 @@ mod tests {
         for (new, old) in [
             (old, later),
             (empty, old),
+            (empty, Label { keys: 1, ..old }),
+            (Label { keys: 4, ..later }, old),
             (later, nameless),
             (nameless, nameless),
             (Label { store: StoreId(8), ..later }, old),
