@@ -46,6 +46,21 @@ async fn sources_that_name_two_clusters_are_refused_until_a_flag_decides() {
 }
 
 #[tokio::test]
+async fn a_wildcard_with_the_same_port_does_not_make_two_clusters_one() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    let (_, port) = cluster.endpoint(1).rsplit_once(':').unwrap();
+    let staging = format!(
+        "[cluster]\nname = 'staging'\n[[node]]\nid = 1\ndata_dir = 'n1'\ninsecure_listen = true\n\
+         peer = '127.0.0.1:1'\nclient = '0.0.0.0:{port}'\nclient_advertise = '127.0.0.1:2'\n"
+    );
+    std::fs::write(cluster.dir.path().join("staging.toml"), staging).unwrap();
+    let variable = ("QUORATE_ENDPOINTS", cluster.endpoint(1));
+    let output = beside(&cluster, variable, "--config staging.toml put key value");
+    assert!(output.code == Some(2) && output.err.contains("names other nodes"), "{}", output.err);
+}
+
+#[tokio::test]
 async fn a_load_balancer_in_front_of_the_configured_nodes_is_no_other_cluster() {
     let cluster = quorate_harness::Setup::new(quorate(), 1).proxies(1).start();
     cluster.leader().await;

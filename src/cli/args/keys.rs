@@ -7,7 +7,7 @@ use quorate_tools::text::milliseconds;
 
 use super::Escapes;
 use super::past_time::{PastTime, past_time};
-use super::value_parsers::{lease_id, typed};
+use super::value_parsers::{granted_lease, typed};
 
 /// The arguments of `put`.
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub struct PutArgs {
     #[arg(long, value_name = "TIME", value_parser = milliseconds, conflicts_with = "lease")]
     pub ttl: Option<u64>,
     /// Remove the key when this lease expires or is revoked
-    #[arg(long, value_name = "NUMBER", value_parser = lease_id)]
+    #[arg(long, value_name = "NUMBER", value_parser = granted_lease)]
     pub lease: Option<u64>,
     /// Whether to decode escape sequences
     #[command(flatten)]

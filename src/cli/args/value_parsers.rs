@@ -62,6 +62,14 @@ pub(crate) fn lease_id(word: &str) -> Result<u64, String> {
         .ok_or_else(|| "write a lease as 26, 0x1a or 000000000000001a".to_owned())
 }
 
+/// Parses the lease of a write. In the protocol, 0 would make a key that never expires.
+pub(crate) fn granted_lease(word: &str) -> Result<u64, String> {
+    match lease_id(word)? {
+        0 => Err("no lease has the number 0: leave --lease out for a lasting key".to_owned()),
+        lease => Ok(lease),
+    }
+}
+
 /// Parses `SESSION:ID`, which identifies a write.
 pub(crate) fn write_id(word: &str) -> Result<(u64, u64), String> {
     let numbers = word

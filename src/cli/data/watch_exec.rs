@@ -107,12 +107,26 @@ fn unfit_for_variable(bytes: &[u8]) -> Option<String> {
 
 /// Whether a variable's name occurs in a shell command, or in a script that the command names.
 fn names(command: &str, variable: &str) -> bool {
+    let expanded = expanded(command);
+    let words = || expanded.split(|it: char| it.is_whitespace() || "\"';|&()".contains(it));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<_> = std::env::split_paths(&path).chain([PathBuf::from(".")]).collect();
-    let words = command.split(|it: char| it.is_whitespace() || "\"';|&()".contains(it));
-    let mut files = words.flat_map(|word| folders.iter().map(move |folder| folder.join(word)));
+    // The command may change into any folder that it names.
+    let named = words().chain(["."]).map(PathBuf::from).filter(|it| it.is_dir());
+    let folders: Vec<_> = std::env::split_paths(&path).chain(named).collect();
+    let mut files = words().flat_map(|word| folders.iter().map(move |folder| folder.join(word)));
     command.contains(variable)
         || files.any(|file| script(&file).is_some_and(|text| text.contains(variable)))
+}
+
+/// The command with the environment's values in place of `~` and of variables.
+fn expanded(command: &str) -> String {
+    let mut variables: Vec<_> = std::env::vars_os().collect();
+    // `$HOME` must not replace the start of `$HOME_2`.
+    variables.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
+    variables.iter().fold(command.replace("~/", "$HOME/"), |text, (name, value)| {
+        let (name, value) = (name.display(), value.to_string_lossy());
+        text.replace(&format!("${{{name}}}"), &value).replace(&format!("${name}"), &value)
+    })
 }
 
 fn script(file: &Path) -> Option<String> {

@@ -122,8 +122,10 @@ fn a_watch_runs_no_command_that_names_a_variable_which_cannot_be_set() {
         assert!(said.contains("QUORATE_VALUE is not set") && said.contains(cause), "{said}");
     }
     shell.write("apply", "echo \"$QUORATE_VALUE\" > copy");
-    for exec in ["echo \"$QUORATE_VALUE\" > copy", "sh apply"] {
-        shell.refused(&format!("{watch} long --exec '{exec}'"), "was not run");
+    shell.ok("mkdir home; cp apply home/other");
+    let far = ["sh ~/other", "sh ${HOME}/other", "cd home && sh other"];
+    for exec in ["echo \"$QUORATE_VALUE\" > copy", "sh apply"].into_iter().chain(far) {
+        shell.refused(&format!("HOME=$PWD/home {watch} long --exec '{exec}'"), "was not run");
     }
     shell.ok("cmp copy nul");
     let said = shell.ok(&format!("{watch} --prefix k --exec true"));

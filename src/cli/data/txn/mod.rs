@@ -5,6 +5,7 @@ pub mod parse;
 
 use quorate_net::text;
 use quorate_protocol::wire::client::Success;
+use quorate_tools::text::escape;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format, TxnArgs};
@@ -44,7 +45,7 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
     } else if common.output == Format::Table {
         print_table(&rows("", &result.results))?;
     } else {
-        result.results.iter().try_for_each(print_result)?;
+        print_results(&result.results, true)?;
     }
     if result.succeeded {
         return Ok(());
@@ -82,9 +83,17 @@ fn rows(outer: &str, results: &[Success]) -> Vec<Value> {
     all
 }
 
+fn print_results(results: &[Success], is_alone: bool) -> Result<(), Failed> {
+    results.iter().try_for_each(|result| print_result(result, is_alone && results.len() == 1))
+}
+
 /// Prints an operation's result as the corresponding standalone command would.
-fn print_result(result: &Success) -> Result<(), Failed> {
+fn print_result(result: &Success, is_alone: bool) -> Result<(), Failed> {
     match result {
+        // A reader would take the value's second line for the next result.
+        Success::Get { entry: Some(entry), .. } if !is_alone && entry.value.contains(&b'\n') => {
+            print_line(escape(&entry.value))
+        }
         Success::Get { entry: Some(entry), .. } => {
             print_bytes(&entry.value, false)?;
             // On a terminal, `print_bytes` has already added a newline.
@@ -103,7 +112,7 @@ fn print_result(result: &Success) -> Result<(), Failed> {
         }
         Success::Append { length, .. } => print_line(length),
         Success::Increment { number, .. } => print_line(number),
-        Success::Transaction { results, .. } => results.iter().try_for_each(print_result),
+        Success::Transaction { results, .. } => print_results(results, is_alone),
         _ => print_line("OK"),
     }
 }

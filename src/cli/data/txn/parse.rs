@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{Decoded, Limits, Op, Requests};
 use quorate_protocol::wire::pack;
 use serde_json::Value;
 
-use crate::cli::args::value_parsers::lease_id;
+use crate::cli::args::value_parsers::{granted_lease, lease_id};
 use crate::cli::shared::output::{Failed, unescape};
 use crate::cli::shared::suggestions::meant;
 
@@ -145,9 +145,12 @@ impl Word {
     }
 }
 
-/// Whether a reader takes the text for a number, and so does not expect byte order.
+/// Whether a reader takes the text for a number, such as `$1,000`, and so does not expect byte order.
+/// An empty text is an amount that a script has not set.
 pub(super) fn looks_like_number(text: &str) -> bool {
-    text.trim().parse::<f64>().is_ok() && text.contains(|letter: char| letter.is_ascii_digit())
+    let inner = text.trim_matches(|it: char| !it.is_alphanumeric());
+    inner.chars().all(|it| it.is_ascii_digit() || " .,_'".contains(it))
+        || inner.starts_with(|it: char| it.is_ascii_digit()) && inner.parse::<f64>().is_ok()
 }
 
 /// Adds a condition such as `mod("key") > "5"`, already split into words.
@@ -194,8 +197,8 @@ fn arguments(words: &[Word]) -> Result<(Vec<&Word>, Option<Flag>), String> {
         let found = match (word.text(), word.text().strip_prefix("--lease=")) {
             ("--prefix", _) => Flag::Prefix,
             ("--all", _) => Flag::All,
-            ("--lease", _) => Flag::Lease(lease_id(words.next().map_or("", Word::text))?),
-            (_, Some(id)) => Flag::Lease(lease_id(id.trim_matches(['"', '\'']))?),
+            ("--lease", _) => Flag::Lease(granted_lease(words.next().map_or("", Word::text))?),
+            (_, Some(id)) => Flag::Lease(granted_lease(id.trim_matches(['"', '\'']))?),
             (other, None) => {
                 let hint = meant(other, &["--prefix", "--all", "--lease"]);
                 return Err(format!("unknown option (quote it if it is a key or a value){hint}"));
@@ -376,7 +379,7 @@ mod tests {
         assert_reads(&json(r#""value_base64": "NTA=""#), bytes("50"));
         assert_reads("value(a) > 2027-01-08", bytes("2027-01-08"));
         assert_reads("value(a) = 50", Txn::new().if_value("a", "50"));
-        for operand in ["9.5", "1e3", "' 50'", "9223372036854775808"] {
+        for operand in ["9.5", "1e3", "' 50'", "''", "1_000", "$1,000", "9223372036854775808"] {
             assert_refused(&format!("value(a) < {operand}"), "bytes(\"KEY\")");
         }
         assert_refused(&json(r#""value": "50""#), "value_base64");
@@ -402,6 +405,7 @@ mod tests {
         assert_refused("\ndel a b", "a range needs JSON");
         assert_refused("\nput k --lease=1a", "put KEY VALUE");
         assert_refused("\nput k v --lease=", "write a lease");
+        assert_refused("\nput k v --lease=0", "no lease has the number 0");
         assert_refused("\nput k v --ttl=3600", "unknown option");
     }
 

@@ -30,13 +30,16 @@ const THIS_MACHINE: [&str; 4] = ["127.0.0.1", "::1", "0.0.0.0", "::"];
 struct EndpointSource {
     name: String,
     addresses: Vec<String>,
+    /// Its wildcard addresses, which every cluster with the same port has.
+    wildcards: Vec<String>,
 }
 
 impl EndpointSource {
     fn of_variable(name: &str) -> Option<Self> {
         let value = std::env::var(name).ok()?;
         let addresses = value.split([',', ' ']).filter(|it| !it.is_empty()).map(str::to_owned);
-        let source = Self { name: name.to_owned(), addresses: addresses.collect() };
+        let source =
+            Self { name: name.to_owned(), addresses: addresses.collect(), wildcards: Vec::new() };
         (!source.addresses.is_empty()).then_some(source)
     }
 
@@ -45,19 +48,21 @@ impl EndpointSource {
         let advertised = || config.nodes.iter().map(|node| node.client_advertise.clone());
         let is_shipped = config.cluster.name == DEFAULT_NAME && advertised().eq(DEFAULT_ENDPOINTS);
         let addresses = advertised().chain(config.nodes.iter().map(|node| node.client.clone()));
-        (!is_shipped)
-            .then(|| Self { name: config.name().to_owned(), addresses: addresses.collect() })
+        let is_wildcard =
+            |it: &String| it.parse().is_ok_and(|it: SocketAddr| it.ip().is_unspecified());
+        let (wildcards, addresses) = addresses.partition(is_wildcard);
+        (!is_shipped).then(|| Self { name: config.name().to_owned(), addresses, wildcards })
     }
+}
 
-    fn shares_a_node_with(&self, addresses: &[String]) -> bool {
-        self.addresses.iter().any(|own| addresses.iter().any(|it| normal(it) == normal(own)))
-    }
+fn share_a_node(some: &[String], others: &[String]) -> bool {
+    some.iter().any(|own| others.iter().any(|it| normal(it) == normal(own)))
 }
 
 /// Refuses if an ignored source has no node in common with the cluster in use.
 pub(crate) fn require_one_cluster(common: &Common) -> Result<(), Failed> {
     let Some((used, mut ignored)) = sources(common) else { return Ok(()) };
-    ignored.retain(|it| !it.shares_a_node_with(&used.addresses));
+    ignored.retain(|it| !share_a_node(&it.addresses, &used.addresses));
     if ignored.is_empty() {
         return Ok(());
     }
@@ -65,10 +70,15 @@ pub(crate) fn require_one_cluster(common: &Common) -> Result<(), Failed> {
     // One of the two may be a load balancer, or list only some of the nodes.
     let time = ANSWER_TIME.min(Duration::from_millis(common.timeout_ms));
     let members = endpoints.iter().find_map(|address| ask_members(address, time).ok());
-    let members = members.unwrap_or_default();
-    let Some(rival) = ignored.iter().find(|it| !it.shares_a_node_with(&members)) else {
-        return Ok(());
+    let agrees = |it: &EndpointSource| {
+        share_a_node(&it.addresses, &used.wildcards)
+            || match &members {
+                Some(members) => share_a_node(&it.addresses, members),
+                // `status` and `doctor` must work on the machine of a node that is down.
+                None => share_a_node(&it.wildcards, &used.addresses),
+            }
     };
+    let Some(rival) = ignored.iter().find(|it| !agrees(it)) else { return Ok(()) };
     Err(Failed::usage(format!(
         "{} names other nodes than {} ({}), so nothing was done. Choose the nodes with \
          --endpoints, name the cluster with --cluster, or unset the variable",
@@ -102,6 +112,7 @@ fn sources(common: &Common) -> Option<(EndpointSource, Vec<EndpointSource>)> {
     let used = configured(common).unwrap_or_else(|| EndpointSource {
         name: "the defaults".to_owned(),
         addresses: DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(),
+        wildcards: Vec::new(),
     });
     Some((used, ignored))
 }
