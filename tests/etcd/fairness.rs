@@ -170,10 +170,7 @@ async fn every_outdated_token_from_one_address_is_called_invalid() {
 async fn lists_that_wait_for_room_or_were_given_up_keep_no_slot() {
     let cluster = start(1, "[runtime]\nmemory_bytes = 268_435_456\n[limits]\nhttp_requests = 64\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
-    let key = |number| format!("{number:.<4000}");
-    for first in (0..2_000).step_by(50) {
-        join_all((first..first + 50).map(async |it| node.put(&key(it), 1).await.unwrap())).await;
-    }
+    heavy::fill(&node, 20_000, 0).await;
     let mut unread = Vec::new();
     loop {
         assert!(unread.len() < 100, "unread lists never fill their room");

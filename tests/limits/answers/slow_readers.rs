@@ -122,8 +122,8 @@ async fn a_slow_reader_delays_only_itself() {
     timeout(3 * TIMEOUT, both).await.expect("the slow readers' answers");
 }
 
-/// Fills the room for long lists with readers of `a/` and `b/`. They take four minutes for these
-/// 2 MB, and leave when the result is dropped.
+/// Fills the room for long lists with readers of the keys before `c`. They take minutes for these
+/// 3 MB, and leave when the result is dropped.
 async fn fill_the_room_for_lists(cluster: &Cluster) -> JoinSet<()> {
     let links = Arc::new(Links { longer_by: 3 * PAUSE, ..Links::default() });
     let address = slow_way_to(cluster.endpoint(1), &links).await;
@@ -154,6 +154,11 @@ async fn a_list_that_waits_for_slow_readers_holds_up_only_the_writes_behind_it()
     for prefix in prefixes {
         let key = |number| format!("{:.<4000}", format!("{prefix}{number}"));
         join_all((0..250).map(async |it| node.put(&key(it), 1).await.unwrap())).await;
+    }
+    // Lists share long keys with the store, so only shorter ones make a list long.
+    let key = |number| format!("{:.<250}", format!("b0{number}"));
+    for first in (0..4_500).step_by(250) {
+        join_all((first..first + 250).map(async |it| node.put(&key(it), 1).await.unwrap())).await;
     }
     let (mut socket, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
     let grant = Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 600_000 });
@@ -187,5 +192,5 @@ async fn a_list_that_waits_for_slow_readers_holds_up_only_the_writes_behind_it()
     let second = decode_success(&put, &socket.reply(3).await.unwrap()).unwrap();
     assert_matches!(second, Success::Put { revision, .. } if revision == before + 2);
     socket.reply(7).await.unwrap();
-    assert_eq!(list.await.unwrap().kvs.len(), 1_000);
+    assert_eq!(list.await.unwrap().kvs.len(), 5_500);
 }
