@@ -71,15 +71,19 @@ async fn a_short_write_waits_behind_long_ones_and_a_resent_one_goes_before_highe
 
 #[tokio::test]
 async fn a_write_whose_list_has_grown_during_its_wait_keeps_its_place() {
-    let (cluster, client) = small_node().await;
+    let (cluster, _client) = small_node().await;
+    let (mut other, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
     let (mut socket, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
     hold_log(&cluster, 1);
+    // These keys are applied after the lists have arrived, and before any of them is answered.
+    let key = |number| format!("{:.<4000}", format!("growing/{number}")).into();
+    let puts = (1..=250).map(|id| (id, Op::Put(Put { key: key(id), ..Put::default() })));
+    other.send(&Vec::from_iter(puts)).await;
+    barrier(&mut other, 251).await;
     send_listings(&mut socket, 1..=LISTS, "long/").await;
     send_listings(&mut socket, LISTS + 1..=2 * LISTS, "growing/").await;
     barrier(&mut socket, 2 * LISTS + 1).await;
     cluster.disk(1).release();
-    // The socket is not read meanwhile, so the first answers keep the room.
-    fill(&client, "growing/").await;
     assert_executed_in_order(&mut socket, 1..=2 * LISTS).await;
 }
 
