@@ -13,12 +13,12 @@ use quorate_protocol::wire::client::{
 
 use super::{builder, hold_log, setup};
 
-/// More lists of a megabyte than fit: the node has room for about thirty.
-const LISTS: u64 = 60;
+/// Far more lists of a megabyte than fit. The room must end before the limit on a connection's work.
+const LISTS: u64 = 40;
 
-/// A node of 256 MiB with a megabyte of keys in `long/`, and a client of it.
+/// A node of 128 MiB with a megabyte of keys in `long/`, and a client of it.
 async fn small_node() -> (Cluster, Client) {
-    let cluster = setup(1).more("[runtime]\nmemory_bytes = 268_435_456\n").start();
+    let cluster = setup(1).more("[runtime]\nmemory_bytes = 134_217_728\n").start();
     cluster.leader().await;
     let client = builder(&cluster, 1).connect().await.unwrap();
     fill(&client, "long/").await;
