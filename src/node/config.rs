@@ -30,6 +30,7 @@ pub struct Config {
     overrides: Vec<(String, String)>,
     /// Removed when the last clone and the last node that uses it are gone.
     pub(crate) temporary: Option<Arc<TempDir>>,
+    launcher: Launcher,
 }
 
 #[derive(Clone)]
@@ -116,7 +117,7 @@ impl Config {
     /// If the directory cannot be created.
     pub fn temporary() -> Result<Self, Error> {
         let dir = temporary_dir()?;
-        Ok(Self { temporary: Some(Arc::clone(&dir)), ..Self::alone(dir.path()) })
+        Ok(Self::alone(dir.path()).within(&dir))
     }
 
     /// Like [`temporary`](Self::temporary), for each node of a cluster. The ids begin at 1. Start
@@ -144,7 +145,7 @@ impl Config {
         let config = |(id, listeners)| {
             let source =
                 ConfigSource::Reserved(text.clone(), Arc::new(Mutex::new(Some(listeners))));
-            Self { temporary: Some(Arc::clone(&dir)), ..Self::of(source).node(id) }
+            Self::of(source).node(id).within(&dir)
         };
         Ok((1..).zip(all_listeners).map(config).collect())
     }
@@ -170,7 +171,18 @@ impl Config {
     }
 
     fn of(source: ConfigSource) -> Self {
-        Self { source, id: None, overrides: Vec::new(), temporary: None }
+        Self {
+            source,
+            id: None,
+            overrides: Vec::new(),
+            temporary: None,
+            launcher: Launcher::Config,
+        }
+    }
+
+    /// Makes it a trial, whose data ends with `dir`.
+    fn within(self, dir: &Arc<TempDir>) -> Self {
+        Self { temporary: Some(Arc::clone(dir)), launcher: Launcher::Trial, ..self }
     }
 
     fn checked(text: Text) -> Result<Self, Error> {
@@ -206,7 +218,7 @@ impl Config {
             node,
             listeners,
             layout,
-            launcher: if self.temporary.is_some() { Launcher::Trial } else { Launcher::Config },
+            launcher: self.launcher,
             reread: text.reread(self.overrides.clone()),
         })
     }
