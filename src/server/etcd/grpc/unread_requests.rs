@@ -54,10 +54,13 @@ impl Intake {
         self.unread.get().saturating_mul(STREAM_WINDOW).saturating_add(CONNECTION_WINDOW).min(most)
     }
 
-    /// Counts a request of up to `length` bytes as unread. Fails if this connection has other unread
-    /// requests, and holds more than the node has room left for.
+    /// Counts a request of up to `length` bytes as unread. Fails if this connection has too many such
+    /// requests, or holds more than the node has room left for.
     pub(super) fn leave_unread(&self, length: usize) -> Result<Unread<'_>, Error> {
-        if self.unread.get() > 0 && !self.account.has_room_for(Purpose::Requests) {
+        // Each of them widens the connection's window, whatever its length.
+        let most = (self.api.settings.queues.arriving_bytes / u64::from(STREAM_WINDOW)).max(512);
+        let own = u64::from(self.unread.get());
+        if own >= most || own > 0 && !self.account.has_room_for(Purpose::Requests) {
             return Err(self.api.gateway.budgets.requests.refusal().into());
         }
         self.unread.update(|unread| unread + 1);
