@@ -12,13 +12,14 @@ pub(super) const IMPORT: Target = Target {
     name: "import",
     samples: || {
         samples_of([
-            "0\u{feff}a\t1\r\n\n{\"key\":\"b\",\"value_base64\":\"Mg==\",\"lease\":null}\n",
+            "0\u{feff}a\t1\r\n\nb\t2\n",
+            "0{\"key\":\"a\",\"value\":\"1\"}\r\n\n{\"key\":\"b\",\"value_base64\":\"Mg==\",\"lease\":null}\n",
             "5key\tvalue\na\t\"1\n",
             "2a\\tb\t\\x00\\\\\\n\n",
             "7\"Key\"\tValue\na\t\"say \"\"hi\"\"\n\t\"\r\n\"b\"\t2",
             r#"0{"header":{"revision":"3"},"kvs":[{"key":"YQ==","value":"MQ==","lease":7}],"more":true}
                {"count":1,"kvs":[{"key":"Yg==","mod_revision":4}]}"#,
-            r#"0{"key":"YQ==","create_revision":2,"mod_revision":3,"version":2,"lease":"7587848875239219977"}"#,
+            r#"0{"key":"YQ==","value":"MQ==","create_revision":2,"mod_revision":3,"version":2,"lease":"7587848875239219977"}"#,
             "0[\n{\"Key\": \"a\\\"\", \"Flags\": 1, \"Value\": \"MQ==\"},{\"key\":\"b\",\"flags\":0}]",
         ])
     },
