@@ -42,6 +42,8 @@ impl RightsCheck {
         success: Success,
     ) -> OpResult {
         match success {
+            // It shows no key, and may answer a grant, which must not be reported as refused.
+            Success::Lease(ref lease) if lease.keys.is_none() => Ok(success),
             Success::Get { .. }
             | Success::Range { .. }
             | Success::Tokens(_)
