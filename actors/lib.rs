@@ -20,7 +20,10 @@
 //! | [`gateway`] | the way from a client to them: authentication, limits and routes |
 //! | [`background`] | checkpoints, snapshots, the scrub and housekeeping |
 //! | [`monitoring`] | metrics, the audit log and client statistics |
-//! | [`shared`] | the settings, the status, the events and the state that several threads read |
+//! | [`budget`] | each client's share of what can run out |
+//! | [`node_status`], [`applied_state`] | what the parts publish, which is read without waiting; the keys and tokens, under a lock |
+//! | [`events`] | what has happened, for `quorate events` and the web UI |
+//! | [`settings`], [`jwt`] | the node's configuration; the keys for JWTs, and the JWTs that they have verified |
 //! | [`lifecycle`] | their start and their stop |
 //! | [`runtime`] | tasks, threads, sockets, the clock, and the end after a fatal error |
 //!
@@ -43,9 +46,14 @@ mod state_machine_actor;
 
 pub mod messages;
 
+pub mod applied_state;
 pub mod background;
+pub mod budget;
+pub mod events;
 pub mod gateway;
+pub mod jwt;
 pub mod lifecycle;
 pub mod monitoring;
+pub mod node_status;
 pub mod runtime;
-pub mod shared;
+pub mod settings;

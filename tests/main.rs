@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use peak_alloc::PeakAlloc;
-use quorate_actors::shared::budget::peak_of_charges;
+use quorate_actors::budget::peak_of_charges;
 use quorate_harness::heap::{self, Heap};
 
 #[global_allocator]

@@ -13,8 +13,8 @@ use quorate_protocol::store::Incarnations;
 use quorate_protocol::types::{Index, NodeId, StoreId};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::node_status::metadata_handle::{Metadata, Write};
 use crate::runtime::fatal::{exit, fatal};
-use crate::shared::node_status::metadata_handle::{Metadata, Write};
 
 /// Others reach it through [`Metadata`].
 pub(crate) struct MetadataActor {

@@ -11,8 +11,8 @@ use quorate_state::kv::{Repack, in_words};
 
 use crate::messages::RepackSome;
 use crate::monitoring::metrics::Metrics;
+use crate::node_status::NodeStatus;
 use crate::runtime::tasks;
-use crate::shared::node_status::NodeStatus;
 use crate::state_machine_actor::StateMachineActor;
 
 /// The thread shows its progress this often. A rise of the memory wakes it sooner.

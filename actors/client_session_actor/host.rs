@@ -15,14 +15,14 @@ use quorate_state::kv::{Command, Page, ReadOp, WriteOp};
 
 use super::large_answers::expected_of;
 use super::{ClientSessionActor, Parts, count};
+use crate::budget::{Charge, Purpose};
 use crate::gateway::auth::caller::Caller;
 use crate::gateway::{Batch, Bound, Client, WriteId};
 use crate::messages::reply::{Connection, Outcome, Reply};
 use crate::messages::{Bind, HelloReply, Inbox, WatchEnd};
 use crate::monitoring::client_stats::Activity;
+use crate::node_status::level_exchange::draw;
 use crate::runtime::tasks;
-use crate::shared::budget::{Charge, Purpose};
-use crate::shared::node_status::level_exchange::draw;
 
 /// The charges of a request that waits: for the frames that it points into, and for itself.
 pub(super) type Kept = (Rc<Charge>, Charge);

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::socket::ReadGate;
-use crate::shared::budget::{Account, Charge, Purpose};
+use crate::budget::{Account, Charge, Purpose};
 
 /// The memory of one connection's frames, and the gate that lets more of them in.
 pub(super) struct Input {

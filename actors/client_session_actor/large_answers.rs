@@ -13,11 +13,11 @@ use quorate_state::kv::{Found, ReadOp, WriteOp};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::ClientSessionActor;
+use crate::budget::{Account, Charge, Purpose};
 use crate::gateway::{Client, UNKNOWN_BYTES, bytes_in_files, expected_of_page};
 use crate::messages::ReadLoaded;
 use crate::messages::reply::Reply;
 use crate::runtime::tasks;
-use crate::shared::budget::{Account, Charge, Purpose};
 
 /// The most bytes from files that a connection holds. A longer value counts as this many.
 const LOADED_BYTES: u32 = 256 << 10;

@@ -22,6 +22,7 @@ use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{Mode, OpResult};
 use tokio::sync::mpsc;
 
+use crate::budget::{Account, ConnectionSlot, ROOM_INTERVAL};
 use crate::gateway::auth::caller::Caller;
 use crate::gateway::auth::origin::Origin;
 use crate::gateway::{Batch, Client, Gateway, Watches};
@@ -31,7 +32,6 @@ use crate::messages::{
 };
 use crate::monitoring::metrics::{Metrics, Timers};
 use crate::runtime::supervisor;
-use crate::shared::budget::{Account, ConnectionSlot, ROOM_INTERVAL};
 
 mod host;
 mod input;

@@ -13,10 +13,10 @@ use quorate_state::watch::Notice;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::socket::Outgoing;
+use crate::budget::{Account, Charge, Purpose};
 use crate::gateway::answer::{ChargedAnswer, native};
 use crate::gateway::{Client, Watches};
-use crate::shared::budget::{Account, Charge, Purpose};
-use crate::shared::node_status::NodeStatus;
+use crate::node_status::NodeStatus;
 
 /// Replies are handed to the socket in messages of about this size. A longer reply is a message of
 /// its own, which is encoded as the socket takes it.

@@ -4,8 +4,8 @@ use quorate_protocol::wire::client::{Failure, OpResult, Range};
 use quorate_state::kv::{Found, Lost, Page, ReadOp, Step, Value, WriteOp};
 
 use super::Client;
+use crate::budget::{Charge, Purpose, SHORT_LOAD_BYTES, Turn};
 use crate::runtime::value_reads;
-use crate::shared::budget::{Charge, Purpose, SHORT_LOAD_BYTES, Turn};
 
 /// A smaller answer is not charged in advance; the limits on calls bound their total size.
 const EXPECTED_FROM_BYTES: usize = 4 << 10;

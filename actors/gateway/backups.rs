@@ -16,12 +16,12 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 
 use super::{BACKUPS, Client};
+use crate::applied_state::SharedState;
+use crate::budget::{Charge, Purpose};
 use crate::gateway::auth::caller::Caller;
 use crate::messages::ReadLog;
 use crate::runtime::clock::unix_ms;
 use crate::runtime::tasks;
-use crate::shared::applied_state::SharedState;
-use crate::shared::budget::{Charge, Purpose};
 
 /// About the memory of a full excerpt of the log, as entries and encoded.
 const EXCERPT_BYTES: usize = 2 << 20;

@@ -26,6 +26,8 @@ use quorate_state::kv::StateMachine;
 use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
+use crate::applied_state::SharedState;
+use crate::budget::{Budgets, ConnectionSlots};
 use crate::gateway::auth::authenticator::Authenticator;
 use crate::gateway::auth::failed_logins::FailedLogins;
 use crate::gateway::dispatch::DispatchActor;
@@ -36,14 +38,12 @@ use crate::messages::reply::{ClientThread, Outcome, Reply};
 use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
 use crate::monitoring::client_stats::ClientStats;
 use crate::monitoring::metrics::Metrics;
+use crate::node_status::NodeStatus;
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::logging::Repeated;
 use crate::runtime::sockets::websocket::WebSocket;
 use crate::runtime::tasks;
-use crate::shared::applied_state::SharedState;
-use crate::shared::budget::{Budgets, ConnectionSlots};
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::Settings;
+use crate::settings::Settings;
 use quorate_core::replica::refusals::leaving;
 
 pub mod answer;

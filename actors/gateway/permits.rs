@@ -1,4 +1,4 @@
-//! The parts of the node's [budgets](crate::shared::budget) that one call holds.
+//! The parts of the node's [budgets](crate::budget) that one call holds.
 
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
@@ -10,10 +10,10 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::Client;
-use crate::messages::reply::Outcome;
-use crate::shared::budget::{
+use crate::budget::{
     Budget, Charge, LONG_WRITE_BYTES, Owner, Purpose, RecentWork, SMALL_REQUEST_BYTES, Turn,
 };
+use crate::messages::reply::Outcome;
 
 /// How long a request by HTTP waits for a turn. Other clients have deadlines of their own.
 const TIMEOUT: Duration = Duration::from_secs(5);

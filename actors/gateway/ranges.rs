@@ -6,9 +6,9 @@ use quorate_state::kv::{Found, Lost, ReadOp, Selection};
 use tokio::sync::oneshot;
 
 use super::{Client, bytes_in_files};
+use crate::budget::SHORT_LOAD_BYTES;
 use crate::monitoring::client_stats::Activity;
 use crate::runtime::tasks;
-use crate::shared::budget::SHORT_LOAD_BYTES;
 use quorate_core::replica::refusals::leaving;
 
 /// The most keys and changes that a small read visits.

@@ -6,7 +6,7 @@ use quorate_protocol::wire::client::Failure;
 use quorate_state::fair_shares::Shareholder;
 
 use super::{Client, Gateway};
-use crate::shared::budget::{Account, Charge, ConnectionSlots, Kind, Purpose};
+use crate::budget::{Account, Charge, ConnectionSlots, Kind, Purpose};
 
 /// A connection with fewer bytes than this in streams and watches gets more even if the pool is full.
 /// Clients without a token have no shares, and one that leaks must not lock the others out.

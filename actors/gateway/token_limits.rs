@@ -8,9 +8,9 @@ use quorate_state::fair_shares::{self, Shareholder};
 use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, session_lifetime_ms};
 
 use super::Client;
+use crate::budget::{ConnectionSlot, Kind, SPARE};
 use crate::gateway::auth::caller::Caller;
-use crate::shared::budget::{ConnectionSlot, Kind, SPARE};
-use crate::shared::node_status::level_exchange::session_number;
+use crate::node_status::level_exchange::session_number;
 
 /// One in this many of `limits.sessions` is kept from HTTP and gRPC clients without a token. Their
 /// sessions are not tied to a connection, so they leak most easily.

@@ -7,9 +7,9 @@ use quorate_protocol::wire::client::{Failure, Op, Watch, WatchOp, Watched};
 use quorate_state::watch::StreamOp;
 
 use super::{Client, Gateway, StreamMemory};
+use crate::budget::WATCH_BYTES;
 use crate::messages::{Attention, Inbox, Listener, WatchEnd, Watching};
 use crate::monitoring::client_stats::{Activity, Meter, WatchCount};
-use crate::shared::budget::WATCH_BYTES;
 
 /// How many copies of its keys a watch may need: in its stream, in itself, and in the indexes.
 const KEY_COPIES: u64 = 4;

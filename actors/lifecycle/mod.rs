@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::background::housekeeping::{Finish, NodeFiles};
 use crate::background::scrub::StateFiles;
 use crate::background::snapshot::SnapshotActor;
+use crate::events::timeline;
 use crate::gateway::Gateway;
 use crate::gateway::forward::Call;
 use crate::log_store_actor::LogStoreActor;
@@ -27,8 +28,7 @@ use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
 use crate::peer_actor::dial_address::Dialler;
 use crate::raft_actor::RaftActor;
 use crate::runtime::tasks::OwnThread;
-use crate::shared::events::timeline;
-use crate::shared::settings::Settings;
+use crate::settings::Settings;
 
 mod announce;
 pub(crate) mod node_parts;

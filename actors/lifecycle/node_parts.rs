@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::background::{checkpoint, snapshot};
-use crate::shared::node_status::NodeStatus;
+use crate::node_status::NodeStatus;
 use crate::{log_store_actor, raft_actor, state_machine_actor};
 
 pub(super) fn for_raft(node_status: &NodeStatus) -> raft_actor::NodeParts {

@@ -6,9 +6,9 @@ use actix::prelude::*;
 use quorate_raft::LogFindings;
 
 use super::LogStoreActor;
+use crate::events::timeline;
 use crate::messages::MendLog;
 use crate::runtime::fatal::log_failed;
-use crate::shared::events::timeline;
 
 impl LogStoreActor {
     /// Publishes the log's findings, and how far a trim must reach to end them.

@@ -18,16 +18,16 @@ use quorate_raft::LogStore;
 
 use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, Vouch};
 use crate::monitoring::metrics::Metrics;
+use crate::node_status::event_store_handle::EventStore;
+use crate::node_status::findings::SharedFindings;
+use crate::node_status::latencies::Latencies;
+use crate::node_status::shutdown_stage::ShutdownStage;
+use crate::node_status::space::Space;
 use crate::runtime::clock::Clock;
 use crate::runtime::fatal::{exit, fatal, log_failed};
 use crate::runtime::logging::trace;
 use crate::runtime::thread_progress;
-use crate::shared::node_status::event_store_handle::EventStore;
-use crate::shared::node_status::findings::SharedFindings;
-use crate::shared::node_status::latencies::Latencies;
-use crate::shared::node_status::shutdown_stage::ShutdownStage;
-use crate::shared::node_status::space::Space;
-use crate::shared::settings::Settings;
+use crate::settings::Settings;
 
 mod damage;
 mod trimming;

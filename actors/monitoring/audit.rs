@@ -9,10 +9,10 @@ use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, Success};
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
+use crate::events::timeline::{self, Incident, LARGE_DELETE};
+use crate::node_status::NodeStatus;
+use crate::node_status::event_store_handle::EventStore;
 use crate::runtime::logging::or_unknown;
-use crate::shared::events::timeline::{self, Incident, LARGE_DELETE};
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::event_store_handle::EventStore;
 
 /// Describes a write that may remove many keys, by the first range or lease that it names.
 pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {

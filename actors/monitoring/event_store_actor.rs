@@ -10,17 +10,17 @@ use quorate_core::health::explained;
 use quorate_protocol::wire::client::{QUOTA_REACHED, Status};
 use tokio::sync::mpsc;
 
+use crate::events::EventLog;
+use crate::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
 use crate::monitoring::metrics::Metrics;
+use crate::node_status::NodeStatus;
+use crate::node_status::event_store_handle::{Message, Past};
 use crate::runtime::clock::unix_ms;
-use crate::shared::events::EventLog;
-use crate::shared::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::event_store_handle::{Message, Past};
 
 /// How often the alarms are checked and the history is extended.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Others reach it through [`EventStore`](crate::shared::node_status::event_store_handle::EventStore).
+/// Others reach it through [`EventStore`](crate::node_status::event_store_handle::EventStore).
 pub(crate) struct EventStoreActor {
     node_status: Arc<NodeStatus>,
     metrics: Metrics,

@@ -5,7 +5,7 @@
 //! | [`metrics`] | the series of `/metrics` |
 //! | [`client_stats`] | who uses the node, and for what: `quorate top` |
 //! | `audit` | the audit log |
-//! | `event_store_actor` | EventStoreActor, which owns the [events](crate::shared::events) and the metrics' history |
+//! | `event_store_actor` | EventStoreActor, which owns the [events](crate::events) and the metrics' history |
 
 pub(crate) mod audit;
 pub mod client_stats;

@@ -12,8 +12,8 @@ use quorate_protocol::types::{NodeId, StoreId};
 use tokio::io::BufWriter;
 use tokio_tungstenite::WebSocketStream;
 
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::Settings;
+use crate::node_status::NodeStatus;
+use crate::settings::Settings;
 
 /// Prepares connections to other members.
 #[derive(Clone)]

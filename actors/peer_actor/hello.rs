@@ -14,9 +14,9 @@ use tokio_tungstenite::tungstenite::Message;
 use super::dial_address::{Dial, Socket};
 use super::dial_errors::{Cause, NoConnection};
 use super::handshake::{Refusal, admit, compare_timeouts, hello, judge_challenge};
+use crate::node_status::level_exchange::judge_level;
+use crate::node_status::metadata_handle::Write;
 use crate::runtime::fatal::{exit, fatal};
-use crate::shared::node_status::level_exchange::judge_level;
-use crate::shared::node_status::metadata_handle::Write;
 
 /// Returns the peer's level. A peer that is too old gets a refusal in place of the hello, so no
 /// answer of it can halt this node.

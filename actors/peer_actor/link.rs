@@ -28,10 +28,10 @@ use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
 use super::hello::{require_level, shake_hands};
 use super::pings::Pings;
 use crate::messages::{LinkDown, LinkUp, Received};
+use crate::node_status::first_start;
+use crate::node_status::level_exchange;
 use crate::runtime::sockets::keepalive;
 use crate::runtime::sockets::tls::to_peers;
-use crate::shared::node_status::first_start;
-use crate::shared::node_status::level_exchange;
 
 /// The size of the read buffer. It is small because replies are short, and because the whole buffer
 /// is zeroed before each poll, which happens after every sent frame.

@@ -12,8 +12,8 @@ use quorate_core::health::{Offset, Offsets, too_far};
 use quorate_protocol::types::{Index, NodeId};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::peer_traffic::PeerTraffic;
+use crate::node_status::NodeStatus;
+use crate::node_status::peer_traffic::PeerTraffic;
 
 /// The round trip is the shortest of this many samples, so that one stall is not mistaken for
 /// distance.

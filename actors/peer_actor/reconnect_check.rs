@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::dial_address::Dialler;
 use super::link::{LONGEST_HANDSHAKE, connect};
-use crate::shared::node_status::NodeStatus;
+use crate::node_status::NodeStatus;
 
 /// The time between two checks while all succeed.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -14,11 +14,11 @@ use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_state::kv::in_words;
 
 use super::NodeParts;
+use crate::events::describe::sentence;
+use crate::events::{Event, EventKind, timeline};
+use crate::node_status::event_store_handle::EventStore;
 use crate::runtime::clock::Clock;
 use crate::runtime::logging::Repeated;
-use crate::shared::events::describe::sentence;
-use crate::shared::events::{Event, EventKind, timeline};
-use crate::shared::node_status::event_store_handle::EventStore;
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);

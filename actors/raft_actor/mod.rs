@@ -19,14 +19,14 @@ use crate::messages::{
     Serve, Trim,
 };
 use crate::monitoring::metrics::Metrics;
+use crate::node_status::event_store_handle::EventStore;
+use crate::node_status::latencies::Latencies;
+use crate::node_status::level_exchange::SavedLevels;
+use crate::node_status::metadata_handle::{Metadata, Write};
+use crate::node_status::shutdown_stage::ShutdownStage;
 use crate::runtime::clock::Clock;
 use crate::runtime::fatal::{diverged, exit, fatal};
 use crate::runtime::tick_schedule::{IdleTicks, TickSchedule};
-use crate::shared::node_status::event_store_handle::EventStore;
-use crate::shared::node_status::latencies::Latencies;
-use crate::shared::node_status::level_exchange::SavedLevels;
-use crate::shared::node_status::metadata_handle::{Metadata, Write};
-use crate::shared::node_status::shutdown_stage::ShutdownStage;
 use crate::state_machine_actor::StateMachineActor;
 use crate::state_machine_actor::reads::answer_from_summary;
 

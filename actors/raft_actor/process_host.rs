@@ -9,10 +9,10 @@ use quorate_core::replica::{self, Conditions, Observation, Yielding};
 use super::lag_tolerance::{LagTolerance, Progress};
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
+use crate::node_status::NodeStatus;
+use crate::node_status::level_exchange;
 use crate::runtime::supervisor;
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::level_exchange;
-use crate::shared::settings::Settings;
+use crate::settings::Settings;
 
 /// It reads the whole status, because Raft asks for the condition of the whole node.
 pub(crate) struct ProcessHost {

@@ -1,5 +1,5 @@
 //! StateMachineActor applies committed entries, and answers the requests that wait for them. It is
-//! the only one that changes the [shared state](crate::shared::applied_state).
+//! the only one that changes the [shared state](crate::applied_state).
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use quorate_protocol::types::Entry;
 use quorate_protocol::wire::client::Failure;
 use quorate_state::kv::{Quota, Spill, StateMachine, Summary};
 
+use crate::applied_state::SharedState;
 use crate::background::checkpoint::CheckpointActor;
+use crate::events::timeline::{Incident, QUOTA};
 use crate::messages::reply::Answers;
 use crate::messages::{
     Applied, Apply, Capture, CaptureFailed, Installed, LookUp, LookedUp, ProposeAgain, Purpose,
     Query, Question, Recall, Save, Taken,
 };
 use crate::monitoring::metrics::Metrics;
+use crate::node_status::event_store_handle::EventStore;
+use crate::node_status::scrub_handle::ScrubHandle;
+use crate::node_status::shutdown_stage::ShutdownStage;
+use crate::node_status::space::Space;
 use crate::runtime::clock::Clock;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::Repeated;
-use crate::shared::applied_state::SharedState;
-use crate::shared::events::timeline::{Incident, QUOTA};
-use crate::shared::node_status::event_store_handle::EventStore;
-use crate::shared::node_status::scrub_handle::ScrubHandle;
-use crate::shared::node_status::shutdown_stage::ShutdownStage;
-use crate::shared::node_status::space::Space;
-use crate::shared::settings::Queues;
+use crate::settings::Queues;
 
 mod applying;
 mod forwarded_replies;

@@ -7,11 +7,11 @@ use quorate_protocol::types::{Index, Moment};
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure, Success};
 use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
 
+use crate::applied_state::SharedState;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::messages::{HelloAnswer, Question};
+use crate::node_status::StatusReporter;
 use crate::runtime::{tasks, value_reads};
-use crate::shared::applied_state::SharedState;
-use crate::shared::node_status::StatusReporter;
 
 /// Answers reads and `status`. StateMachineActor and each DispatchActor have one.
 #[derive(Clone)]

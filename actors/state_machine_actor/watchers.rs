@@ -12,6 +12,7 @@ use quorate_state::kv::StateMachine;
 use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
 
 use super::StateMachineActor;
+use crate::applied_state::SharedState;
 use crate::messages::{
     Attention, CatchUp, EndWatches, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify,
     SendProgress, WatchEnd, Watching,
@@ -19,8 +20,7 @@ use crate::messages::{
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::time_slice::Slice;
 use crate::runtime::{tasks, value_reads};
-use crate::shared::applied_state::SharedState;
-use crate::shared::settings::Queues;
+use crate::settings::Queues;
 
 /// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
-use quorate_actors::shared::events::timeline::{Earlier, Unsaved};
-use quorate_actors::shared::settings::Settings;
+use quorate_actors::events::timeline::{Earlier, Unsaved};
+use quorate_actors::settings::Settings;
 use quorate_config::{Config, Node, this_machine};
 use quorate_core::file_consistency::StartupCheck;
 use quorate_protocol::store::TokenRequest;

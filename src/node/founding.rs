@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_actors::lifecycle::Start;
-use quorate_actors::shared::node_status::first_start::FirstStart;
+use quorate_actors::node_status::first_start::FirstStart;
 use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::wal::Keep;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_actors::shared::jwt::{Algorithm, Issuer, NameRule, Rules, Verifier};
+use quorate_actors::jwt::{Algorithm, Issuer, NameRule, Rules, Verifier};
 use quorate_config::{Config, Jwt, Node};
 
 use crate::{Error, ErrorKind};

@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
-use quorate_actors::shared::node_status::leadership::KnownLeader;
+use quorate_actors::node_status::leadership::KnownLeader;
 use quorate_client::NodeId;
 use tokio::sync::watch;
 

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::Start;
+use quorate_actors::node_status::first_start::FirstStart;
+use quorate_actors::node_status::leadership::KnownLeader;
 use quorate_actors::runtime::fatal::{ShutdownHandle, attempt};
-use quorate_actors::shared::node_status::first_start::FirstStart;
-use quorate_actors::shared::node_status::leadership::KnownLeader;
 use quorate_client::{Builder, Client, NodeId, Security};
 use quorate_config::this_machine;
 use quorate_core::start::{Answers, Decision, PeerQuestion};

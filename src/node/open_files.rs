@@ -1,7 +1,7 @@
 //! Fits the connection limits into the process's limit on open files. A node halts if it cannot
 //! open its next log file, so clients must never use up all descriptors.
 
-use quorate_actors::shared::settings::{PROBE_CONNECTIONS, Settings};
+use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
 use rustix::process::{Resource, getrlimit};
 
 /// Descriptors reserved for files, peer connections and HTTP requests.

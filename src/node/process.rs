@@ -3,7 +3,7 @@
 use std::fs::read_to_string;
 use std::sync::LazyLock;
 
-use quorate_actors::shared::settings::ProcessUse;
+use quorate_actors::settings::ProcessUse;
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_actors::shared::settings::Secrets;
-use quorate_actors::shared::settings::{FurtherAddress, Queues, Settings, Web};
+use quorate_actors::settings::Secrets;
+use quorate_actors::settings::{FurtherAddress, Queues, Settings, Web};
 use quorate_config::{Config, MOST_THREADS, Node, without_scheme};
 use quorate_protocol::types::{ClusterId, Member, Membership, NodeId};
 use quorate_protocol::wire::client::{Limits, MESSAGE_BYTES};

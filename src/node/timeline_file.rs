@@ -8,8 +8,8 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_actors::events::timeline::{Earlier, Record, Unsaved};
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::shared::events::timeline::{Earlier, Record, Unsaved};
 
 /// Beyond this size, the file is written anew with the records that are still kept.
 const MOST_BYTES: u64 = 4 << 20;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use quorate_actors::monitoring::metrics::Format;
+use quorate_actors::node_status::leadership::KnownLeader;
 use quorate_actors::runtime::supervisor;
-use quorate_actors::shared::node_status::leadership::KnownLeader;
 use quorate_protocol::types::{ClusterId, Index, Membership};
 use quorate_protocol::wire::client::{Failure, Status};
 use tokio::sync::watch;

@@ -24,7 +24,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use quorate_actors::gateway::auth::origin::Origin;
 use quorate_actors::monitoring::client_stats::ClientStats;
 use quorate_actors::runtime::tasks::guarded;
-use quorate_actors::shared::settings::{PROBE_CONNECTIONS, Settings};
+use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
 use quorate_net::Stream;
 
 use crate::accept::hangup::Observed;

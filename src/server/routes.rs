@@ -14,7 +14,7 @@ use quorate_actors::lifecycle::Actors;
 use quorate_actors::runtime::sockets::websocket::Arriving;
 use quorate_actors::runtime::supervisor;
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::settings::Settings;
+use quorate_actors::settings::Settings;
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 use actix_web::dev::{Server, ServerHandle};
 use futures_util::future::{LocalBoxFuture, join_all, try_join_all};
 use quorate_actors::lifecycle::{self, Start};
+use quorate_actors::node_status::first_start::FirstStart;
 use quorate_actors::runtime::fatal::{ShutdownHandle, guard};
 use quorate_actors::runtime::{supervisor, tasks};
-use quorate_actors::shared::node_status::first_start::FirstStart;
 use quorate_sync::Mutex;
 use tokio::time::{sleep, timeout};
 

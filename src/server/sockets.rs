@@ -6,7 +6,7 @@
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
-use quorate_actors::shared::settings::{FurtherAddress, Web};
+use quorate_actors::settings::{FurtherAddress, Web};
 use socket2::{Domain, Socket, Type};
 
 use crate::routes::Address;

@@ -101,9 +101,14 @@ fn every_message_is_in_the_table_of_messages() {
 }
 
 /// The parts of `actors/`, from the bottom up.
-const LAYERS: [&str; 15] = [
+const LAYERS: [&str; 20] = [
     "runtime",
-    "shared",
+    "jwt",
+    "events",
+    "settings",
+    "budget",
+    "node_status",
+    "applied_state",
     "monitoring",
     "messages",
     "log_store_actor",
@@ -165,12 +170,8 @@ fn an_actor_gets_only_the_parts_of_the_status_that_it_uses() {
 
 #[test]
 fn raft_and_its_peers_take_no_lock_and_touch_no_file() {
-    let places = [
-        "actors/raft_actor/",
-        "actors/peer_actor/",
-        "actors/shared/node_status/",
-        "src/server/peers/",
-    ];
+    let places =
+        ["actors/raft_actor/", "actors/peer_actor/", "actors/node_status/", "src/server/peers/"];
     for (name, text) in
         all().iter().filter(|(name, _)| places.iter().any(|it| name.starts_with(it)))
     {

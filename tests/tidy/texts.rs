@@ -2,8 +2,8 @@
 //! released wire format or public type has no other place. Each has one reader, which shares its
 //! words with the writer, and is pinned here: 0.8.0 sends and reads those words.
 
+use quorate_actors::node_status::STATE_HANGS;
 use quorate_actors::peer_actor::handshake::Refusal;
-use quorate_actors::shared::node_status::STATE_HANGS;
 use quorate_client::http::refusal::{self as http, RefusalKind};
 use quorate_core::replica::refusals::is_change_refusal;
 use quorate_core::wire::peer::{Refused, RefusedWhy};

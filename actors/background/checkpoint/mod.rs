@@ -17,12 +17,12 @@ use crate::messages::{
     CaptureFailed, Captured, Discard, LoadCheckpoint, Postponed, Reload, Save, Saved, Tidy,
 };
 use crate::monitoring::metrics::Metrics;
+use crate::node_status::findings::SharedFindings;
+use crate::node_status::scrub_handle::ScrubHandle;
+use crate::node_status::shutdown_stage::ShutdownStage;
+use crate::node_status::space::Space;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
 use crate::runtime::thread_progress;
-use crate::shared::node_status::findings::SharedFindings;
-use crate::shared::node_status::scrub_handle::ScrubHandle;
-use crate::shared::node_status::shutdown_stage::ShutdownStage;
-use crate::shared::node_status::space::Space;
 
 /// How often free space is measured while there is too little for a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -6,7 +6,7 @@ use quorate_sync::Mutex;
 
 use super::*;
 use crate::lifecycle::node_parts;
-use crate::shared::node_status::{NodeStatus, fixture};
+use crate::node_status::{NodeStatus, fixture};
 
 type SavedPositions = Arc<Mutex<Vec<Position>>>;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::shared::node_status::NodeStatus;
+use crate::node_status::NodeStatus;
 
 #[derive(Default)]
 pub(super) struct AlarmLog {

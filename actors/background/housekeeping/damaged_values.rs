@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use quorate_state::kv::Damage;
 
-use crate::shared::applied_state::SharedState;
-use crate::shared::node_status::NodeStatus;
+use crate::applied_state::SharedState;
+use crate::node_status::NodeStatus;
 
 /// How long the alarm lasts after damage that lost no data.
 const HARMLESS_ALARM: Duration = Duration::from_secs(60);

@@ -10,11 +10,11 @@ use tokio::sync::oneshot;
 use super::INTERVAL;
 use super::damaged_values::Values;
 use super::node_files::{NodeFiles, Notes};
+use crate::applied_state::SharedState;
+use crate::events::timeline::Unsaved;
+use crate::node_status::NodeStatus;
 use crate::runtime::clock::unix_ms;
 use crate::runtime::tasks;
-use crate::shared::applied_state::SharedState;
-use crate::shared::events::timeline::Unsaved;
-use crate::shared::node_status::NodeStatus;
 
 /// How often the progress of known archives is saved.
 const ARCHIVES_INTERVAL: Duration = Duration::from_secs(60);

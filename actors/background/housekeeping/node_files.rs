@@ -5,8 +5,8 @@ use quorate_core::health::Archives;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::{Membership, NodeId};
 
-use crate::shared::events::timeline::{Earlier, Unsaved};
-use crate::shared::settings::Settings;
+use crate::events::timeline::{Earlier, Unsaved};
+use crate::settings::Settings;
 
 /// Checks a node's files with the same code as at startup. Every call may block.
 pub trait NodeFiles: Send + Sync {

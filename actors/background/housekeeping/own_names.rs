@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::node_files::NodeFiles;
+use crate::node_status::NodeStatus;
 use crate::runtime::tasks;
-use crate::shared::node_status::NodeStatus;
 
 /// The pause between two look-ups, each of which may ask a name server.
 const INTERVAL: Duration = Duration::from_secs(5);

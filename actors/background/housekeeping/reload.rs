@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::node_files::{NodeFiles, Reloaded};
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::Settings;
+use crate::node_status::NodeStatus;
+use crate::settings::Settings;
 
 pub(super) struct Reloader {
     files: Arc<dyn NodeFiles>,

@@ -12,10 +12,10 @@ use quorate_core::wal::ScrubStep;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
+use crate::events::timeline;
 use crate::gateway::forward::local::Local;
+use crate::node_status::NodeStatus;
 use crate::runtime::tasks;
-use crate::shared::events::timeline;
-use crate::shared::node_status::NodeStatus;
 
 mod passes;
 mod quarantine;

@@ -12,7 +12,7 @@ use rustix::time::{ClockId, clock_gettime};
 use super::StateFiles;
 use crate::gateway::forward::local::Local;
 use crate::messages::MendLog;
-use crate::shared::node_status::NodeStatus;
+use crate::node_status::NodeStatus;
 
 /// The pause before each pass.
 const PAUSE: Duration = Duration::from_secs(20);

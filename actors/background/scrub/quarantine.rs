@@ -8,9 +8,9 @@ use quorate_state::kv::backup::Writer;
 use super::{StateFiles, announce};
 use crate::gateway::forward::local::Local;
 use crate::messages::EndWatches;
+use crate::node_status::NodeStatus;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
-use crate::shared::node_status::NodeStatus;
 
 pub(super) struct QuarantineWriter {
     /// The stage in the file, and the stage that was last acted on.

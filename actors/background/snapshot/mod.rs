@@ -17,14 +17,14 @@ use crate::messages::{
     Capture, Install, Installed, Offered, PieceCame, Purpose, Replace, Save, Saved, SendingEnded,
     Serve, SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Taken,
 };
+use crate::node_status::peer_links::PeerLinks;
+use crate::node_status::scrub_handle::ScrubHandle;
+use crate::node_status::shutdown_stage::ShutdownStage;
+use crate::node_status::space::Space;
+use crate::node_status::transfers::Transfers;
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::tasks;
-use crate::shared::node_status::peer_links::PeerLinks;
-use crate::shared::node_status::scrub_handle::ScrubHandle;
-use crate::shared::node_status::shutdown_stage::ShutdownStage;
-use crate::shared::node_status::space::Space;
-use crate::shared::node_status::transfers::Transfers;
 use crate::state_machine_actor::StateMachineActor;
 
 mod incoming;

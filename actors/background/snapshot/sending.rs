@@ -13,10 +13,10 @@ use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite;
 
 use crate::messages::{SendingEnded, SnapshotFailed, SnapshotSent, SnapshotStarted};
+use crate::node_status::scrub_handle::ScrubHandle;
+use crate::node_status::transfers::Transfers;
 use crate::peer_actor::dial_address::{Dial, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
-use crate::shared::node_status::scrub_handle::ScrubHandle;
-use crate::shared::node_status::transfers::Transfers;
 
 /// The approximate size of a piece.
 pub const PIECE_BYTES: usize = 256 << 10;

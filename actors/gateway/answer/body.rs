@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_state::kv::Value;
 
-use crate::shared::budget::SharedValue;
+use crate::budget::SharedValue;
 
 /// Bytes up to this length are copied at once, and count wherever they occur. Keeping them apart
 /// would cost more than it saves.

@@ -14,10 +14,10 @@ use bytes::{Buf, Bytes, BytesMut};
 use quorate_state::kv::{LargeValues, Loan, Lost, Value};
 
 use super::Client;
-use crate::runtime::value_reads;
-use crate::shared::budget::{
+use crate::budget::{
     Account, Budget, Charge, Owner, Purpose, SHORT_LOAD_BYTES, SharedCharge, SharedValue, Turn,
 };
+use crate::runtime::value_reads;
 
 mod body;
 pub(crate) mod native;

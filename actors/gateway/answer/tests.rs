@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{
 use quorate_state::fair_shares::Shareholder;
 
 use super::*;
-use crate::shared::budget::Pool;
+use crate::budget::Pool;
 
 struct Dice(Random);
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::logins::Logins;
+use crate::applied_state::SharedState;
 use crate::gateway::forward::local::Local;
-use crate::shared::applied_state::SharedState;
-use crate::shared::jwt::Verifier;
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::Settings;
+use crate::jwt::Verifier;
+use crate::node_status::NodeStatus;
+use crate::settings::Settings;
 
 /// All gateways of a node share one.
 #[derive(Debug)]

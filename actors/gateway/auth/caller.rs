@@ -14,9 +14,9 @@ use super::jwt_login::Login;
 use super::login_token::Presented;
 use super::origin::Origin;
 use crate::gateway::auth::authenticator::Authenticator;
+use crate::jwt::Refusal;
+use crate::node_status::LOGINS_AWAITED;
 use crate::runtime::clock::unix_ms;
-use crate::shared::jwt::Refusal;
-use crate::shared::node_status::LOGINS_AWAITED;
 
 /// The name in messages and logs for a caller without a token.
 const ANYBODY: &str = "anybody";

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::enable_logins::{change, current_access, until_required};
 use crate::gateway::Gateway;
-use crate::shared::settings::FirstTokens;
+use crate::settings::FirstTokens;
 
 /// Requires tokens if the node has first tokens. Otherwise warns if it shuts its clients out.
 pub async fn require(gateway: Arc<Gateway>) {

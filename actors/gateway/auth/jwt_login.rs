@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{Mode, Role, TokenHash};
 use quorate_state::kv::Access;
 
 use super::caller::Identity;
-use crate::shared::jwt::{Claims, Refusal, Refused, Token, Verdict, Verifier};
+use crate::jwt::{Claims, Refusal, Refused, Token, Verdict, Verifier};
 
 /// A JWT that a caller presented, with what is known about it.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_sync::Mutex;
 
-use crate::shared::settings::Web;
+use crate::settings::Web;
 
 /// The most logins whose last use is remembered. At this number, the expired and the oldest go.
 const REMEMBERED: usize = 100_000;

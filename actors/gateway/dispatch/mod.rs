@@ -2,7 +2,7 @@
 //! [`Dispatcher`], and carries out its effects.
 //!
 //! * **Writes** of all its clients go to Raft in one message, and their answers return in one.
-//! * **Reads** are answered on this thread, from the [shared state](crate::shared::applied_state).
+//! * **Reads** are answered on this thread, from the [shared state](crate::applied_state).
 //! * **Events** are handed to their connections a few at a time (`watch_delivery`).
 
 use std::collections::VecDeque;

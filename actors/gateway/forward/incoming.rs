@@ -12,8 +12,8 @@ use super::local::Local;
 use super::unsent_answers::UnsentAnswers;
 use crate::messages::Expedite;
 use crate::messages::reply::{Connection, Reply};
+use crate::node_status::level_exchange::draw;
 use crate::runtime::sockets::websocket::WebSocket;
-use crate::shared::node_status::level_exchange::draw;
 
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use quorate_core::wire::forward::Request;
 use quorate_protocol::types::{Index, Position};
 
+use crate::applied_state::SharedState;
 use crate::log_store_actor::LogStoreActor;
 use crate::messages::reply::{Connection, Reply};
 use crate::messages::{
     Command, Committed, Proposal, Propose, Query, Question, RecallMissed, Renew,
 };
+use crate::node_status::NodeStatus;
 use crate::raft_actor::RaftActor;
-use crate::shared::applied_state::SharedState;
-use crate::shared::node_status::NodeStatus;
 use crate::state_machine_actor::reads::{Reader, answer_from_summary};
 use crate::state_machine_actor::{Announcer, StateMachineActor};
 

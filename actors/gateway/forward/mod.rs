@@ -13,12 +13,12 @@ use quorate_core::gateway::{Batching, LONGEST_WAIT};
 use quorate_core::wire::forward::Answer;
 use quorate_protocol::types::Moment;
 
+use crate::budget::SPARE;
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
+use crate::node_status::level_exchange::{draw, session_number};
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::{supervisor, tasks};
-use crate::shared::budget::SPARE;
-use crate::shared::node_status::level_exchange::{draw, session_number};
 use quorate_core::replica::refusals::leaving;
 
 pub(crate) mod incoming;

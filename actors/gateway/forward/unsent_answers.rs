@@ -12,11 +12,11 @@ use quorate_protocol::types::Term;
 use quorate_protocol::wire::client::{KeyValue, Success};
 use tokio::sync::Notify;
 
+use crate::budget::{Account, Charge, Pool, Purpose};
 use crate::messages::Answered;
 use crate::messages::reply::Outcome;
 use crate::runtime::sockets::websocket::Sender;
 use crate::runtime::tasks;
-use crate::shared::budget::{Account, Charge, Pool, Purpose};
 
 /// The estimated memory of a status, or of a list of members.
 const REPORT_BYTES: usize = 4 << 10;

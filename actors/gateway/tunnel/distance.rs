@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_protocol::types::{Membership, NodeId};
 
-use crate::shared::node_status::NodeStatus;
+use crate::node_status::NodeStatus;
 
 /// With a shorter round trip to the leader, relaying costs more than it saves.
 const FAR: Duration = Duration::from_millis(2);

@@ -16,8 +16,8 @@ use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{APPLIED, return_address};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
+use crate::node_status::level_exchange::draw;
 use crate::peer_actor::dial_address::Dialler;
-use crate::shared::node_status::level_exchange::draw;
 use quorate_core::replica::refusals::leaving;
 
 mod bind_clients;

@@ -14,8 +14,8 @@ use quorate_protocol::wire::client::{Failure, Mode};
 use quorate_state::fair_shares::{Shareholder, is_greedy};
 
 use super::{Meter, Register};
+use crate::budget::Kind;
 use crate::runtime::tasks;
-use crate::shared::budget::Kind;
 
 /// Holders from this number on are addresses. The numbers of tokens and users are far lower.
 const FIRST_ADDRESS: u64 = 1 << 63;

@@ -1,8 +1,8 @@
 //! Reports where a node's memory is.
 
 use super::report::{ClientRow, MemoryRow};
-use crate::shared::budget::Purpose;
-use crate::shared::node_status::NodeStatus;
+use crate::budget::Purpose;
+use crate::node_status::NodeStatus;
 
 pub(super) fn row<'a>(
     node_status: &NodeStatus,

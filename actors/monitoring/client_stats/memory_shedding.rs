@@ -14,12 +14,12 @@ use quorate_state::fair_shares::Shareholder;
 use quorate_state::kv::in_words;
 
 use super::{ClientStats, Meter};
+use crate::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose, ROUND};
+use crate::events::timeline;
+use crate::node_status::NodeStatus;
+use crate::node_status::space::Shortage;
 use crate::runtime::logging::Repeated;
 use crate::runtime::sockets::kernel_buffers;
-use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose, ROUND};
-use crate::shared::events::timeline;
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::space::Shortage;
 
 /// Closing a connection that holds less than this is not worth its client's trouble.
 const LITTLE_BYTES: u64 = 32 << 10;

@@ -21,7 +21,7 @@ use super::report::Scope;
 use super::request_summary::Activity;
 use super::samples::Samples;
 use super::{Register, WatchCount, connection_owner, printable};
-use crate::shared::budget::{Account, Kind};
+use crate::budget::{Account, Kind};
 
 /// Up to this many leases are kept without checking whether they have ended.
 const FEW_LEASES: usize = 32;

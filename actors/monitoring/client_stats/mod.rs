@@ -23,10 +23,10 @@ use quorate_protocol::types::Moment;
 use quorate_state::kv::ReadOp;
 use quorate_sync::{Mutex, Published};
 
+use crate::applied_state::SharedState;
+use crate::budget::ConnectionSlots;
+use crate::node_status::NodeStatus;
 use crate::runtime::tasks;
-use crate::shared::applied_state::SharedState;
-use crate::shared::budget::ConnectionSlots;
-use crate::shared::node_status::NodeStatus;
 
 mod access_pattern;
 mod close_connection;

@@ -9,7 +9,7 @@ use super::access_pattern::mostly;
 use super::hot_keys::{Usage, most_specific};
 use super::samples::{MOST, Samples};
 use super::*;
-use crate::shared::node_status::fixture;
+use crate::node_status::fixture;
 
 fn get(key: String) -> Activity {
     Activity::of_read(&ReadOp::Get(Get { key: key.into(), ..Get::default() }))
@@ -114,8 +114,7 @@ fn a_client_with_most_watches_comes_before_busier_ones_and_the_rest_is_counted()
 fn thousands_of_program_names_fill_a_bounded_table_and_all_are_counted() {
     // No task ends the periods here, so nothing is forgotten, however slow the machine is.
     let node_status = fixture::node_status(u64::MAX, 0);
-    let slots =
-        ConnectionSlots::new(&crate::shared::settings::Queues::default(), node_status.pool());
+    let slots = ConnectionSlots::new(&crate::settings::Queues::default(), node_status.pool());
     let client_stats = ClientStats::new(&node_status, &Arc::default(), &Gauge::default(), &slots);
     client_stats.all.set(vec![Arc::clone(&client_stats.own)]);
     for number in 0..3_000 {

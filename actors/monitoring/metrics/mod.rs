@@ -18,11 +18,11 @@ use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{Failure, Status};
 use quorate_sync::Published;
 
+use crate::applied_state::SharedState;
+use crate::node_status::NodeStatus;
 use crate::runtime::histogram::Histogram;
 use crate::runtime::sockets::tls::Ends;
-use crate::shared::applied_state::SharedState;
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::ProcessUse;
+use crate::settings::ProcessUse;
 
 mod elections;
 mod past_samples;

@@ -18,9 +18,9 @@ use quorate_state::kv::Quota;
 
 use super::recent_rates::Sample;
 use super::{Metrics, registered};
-use crate::shared::applied_state::SharedState;
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::ProcessUse;
+use crate::applied_state::SharedState;
+use crate::node_status::NodeStatus;
+use crate::settings::ProcessUse;
 
 type Gauges = Family<Vec<(&'static str, String)>, Gauge<f64, AtomicU64>>;
 

@@ -6,7 +6,7 @@ use quorate_core::wire::peer::{Refused, RefusedWhy};
 use quorate_protocol::types::{Member, StoreId};
 
 use super::refused;
-use crate::shared::node_status::NodeStatus;
+use crate::node_status::NodeStatus;
 
 /// The header in which each side sends its store's number, or 0.
 pub const STORE_HEADER: &str = "x-quorate-store";

@@ -3,9 +3,9 @@
 use quorate_core::wire::peer::PeerHello;
 use quorate_protocol::types::Index;
 
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::metadata_handle::Write;
-use crate::shared::settings::Settings;
+use crate::node_status::NodeStatus;
+use crate::node_status::metadata_handle::Write;
+use crate::settings::Settings;
 
 /// Stops this node if it believes that it has always been its cluster's only member, but a peer with
 /// data takes it for a fellow member. This node has then lost its disk, and would serve an empty

@@ -11,8 +11,8 @@ use quorate_protocol::types::{Index, NodeId};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::Settings;
+use crate::node_status::NodeStatus;
+use crate::settings::Settings;
 
 mod admission;
 mod lost_disk;

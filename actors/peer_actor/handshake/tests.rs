@@ -3,7 +3,7 @@
 use quorate_protocol::types::ClusterId;
 
 use super::*;
-use crate::shared::settings::fixture::settings;
+use crate::settings::fixture::settings;
 
 fn why(hello: &PeerHello) -> Option<RefusedWhy> {
     judge_hello(&settings(1, None), hello).err().map(|refused| refused.why)

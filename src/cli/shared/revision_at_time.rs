@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use quorate_actors::shared::node_status::ClusterTime;
+use quorate_actors::node_status::ClusterTime;
 use quorate_core::health::{Offset, TOLERANCE_MS};
 use serde::Deserialize;
 use serde_json::json;

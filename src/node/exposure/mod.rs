@@ -6,7 +6,7 @@ use std::path::Path;
 
 use futures_util::future::join_all;
 use quorate_actors::gateway::auth::login_token::hash_in;
-use quorate_actors::shared::settings::{Exposure, FirstTokens, Settings};
+use quorate_actors::settings::{Exposure, FirstTokens, Settings};
 use quorate_client::Client;
 use quorate_config::multi_machine::host_of;
 use quorate_config::{Config, Node, without_scheme};

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use quorate_actors::shared::budget::{CONNECTION_BYTES, MemoryTable, STREAM_BYTES, WATCH_BYTES};
-use quorate_actors::shared::settings::{Memory, Room};
+use quorate_actors::budget::{CONNECTION_BYTES, STREAM_BYTES, WATCH_BYTES};
+use quorate_actors::settings::MemoryTable;
+use quorate_actors::settings::{Memory, Room};
 use quorate_config::Config;
 use quorate_core::capacity::{Capacity, Policy};
 use quorate_state::kv::in_words;

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use quorate_actors::shared::settings::Memory;
+use quorate_actors::settings::Memory;
 
 /// The memory size to assume if the system does not report it.
 const UNKNOWN_BYTES: u64 = 4 << 30;

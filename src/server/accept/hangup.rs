@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use actix_web::HttpRequest;
 use actix_web::dev::Extensions;
+use quorate_actors::budget::{CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Purpose};
 use quorate_actors::monitoring::client_stats::Meter;
-use quorate_actors::shared::budget::{CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Purpose};
 use quorate_net::Stream;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_actors::shared::budget::Pool;
+use quorate_actors::budget::Pool;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// A slowed connection waits this long for each byte, so that a small request hardly waits at all.

@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use actix_web::HttpResponse;
 use actix_web::http::Uri;
 use actix_web::http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
-use quorate_actors::shared::node_status::NodeStatus;
-use quorate_actors::shared::settings::Web;
+use quorate_actors::node_status::NodeStatus;
+use quorate_actors::settings::Web;
 use quorate_protocol::wire::client::shortened;
 
 use crate::browsers;

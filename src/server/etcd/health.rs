@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_actors::shared::node_status::Check;
+use quorate_actors::node_status::Check;
 use quorate_core::health::disables_node;
 use quorate_core::health::{Verdict, serving_verdict};
 use quorate_protocol::wire::client::{Failure, Status};

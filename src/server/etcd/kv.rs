@@ -1,6 +1,6 @@
 //! The calls on keys, and the store that [`quorate_etcd`] runs them against.
 
-use quorate_actors::shared::node_status::level_exchange::draw;
+use quorate_actors::node_status::level_exchange::draw;
 use quorate_etcd::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue,
     PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,

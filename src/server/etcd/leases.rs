@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use futures_util::{FutureExt, StreamExt};
+use quorate_actors::budget::{Purpose, ROOM_INTERVAL};
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::budget::{Purpose, ROOM_INTERVAL};
 use quorate_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use quorate_actors::gateway::Gateway;
 use quorate_actors::runtime::sockets::websocket::Arriving;
-use quorate_actors::shared::settings::Settings;
+use quorate_actors::settings::Settings;
 use quorate_sync::Mutex;
 use tokio::sync::Semaphore;
 

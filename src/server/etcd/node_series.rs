@@ -10,7 +10,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
-use quorate_actors::shared::node_status::peer_traffic::PeerTraffic;
+use quorate_actors::node_status::peer_traffic::PeerTraffic;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
 

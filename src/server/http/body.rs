@@ -6,9 +6,9 @@ use actix_http::Payload;
 use actix_web::{HttpRequest, web};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use quorate_actors::budget::SMALL_REQUEST_BYTES;
 use quorate_actors::gateway::Client;
 use quorate_actors::runtime::sockets::pace::Pace;
-use quorate_actors::shared::budget::SMALL_REQUEST_BYTES;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use tokio::time::timeout;
 

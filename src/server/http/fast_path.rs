@@ -9,7 +9,7 @@ use actix_web::body::BoxBody;
 use actix_web::http::Method;
 use actix_web::http::header::{IF_MATCH, IF_NONE_MATCH, ORIGIN};
 use futures_util::future::LocalBoxFuture;
-use quorate_actors::shared::settings::Settings;
+use quorate_actors::settings::Settings;
 
 use super::middleware::add_common_headers;
 use super::{Answer, Head, Web, keys, respond, writes};

@@ -8,9 +8,9 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use quorate_actors::budget::Kind;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::monitoring::metrics::Format;
-use quorate_actors::shared::budget::Kind;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Status};
 
 use super::body::nothing;

@@ -2,7 +2,7 @@
 
 use actix_http::RequestHead;
 use quorate_actors::gateway::{Client, WriteId};
-use quorate_actors::shared::node_status::level_exchange;
+use quorate_actors::node_status::level_exchange;
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp};
 use quorate_state::kv::{WriteOp, is_reused_id, lease_of_attempt};
 

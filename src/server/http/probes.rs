@@ -6,7 +6,7 @@ use actix_web::http::Method;
 use actix_web::http::header::{ALLOW, RETRY_AFTER};
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpRequest, HttpResponse, web};
-use quorate_actors::shared::node_status::Check;
+use quorate_actors::node_status::Check;
 
 use super::body::nothing;
 use super::{READ, Web, respond};

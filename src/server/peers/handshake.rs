@@ -2,12 +2,12 @@
 
 use actix_web::http::header::HeaderValue;
 use bytes::Bytes;
+use quorate_actors::node_status::level_exchange::judge_level;
 use quorate_actors::peer_actor::handshake::{
     admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds, prove, refused,
     stop_if_fenced, with_other_disk,
 };
 use quorate_actors::runtime::sockets::websocket::{Ended, WebSocket};
-use quorate_actors::shared::node_status::level_exchange::judge_level;
 use quorate_core::handshake::{Disk, Peer, judge_founder};
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,

@@ -10,6 +10,7 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse, Route, web};
 use quorate_actors::background::snapshot::SnapshotActor;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
+use quorate_actors::node_status::{NodeStatus, first_start, level_exchange};
 use quorate_actors::peer_actor::handshake::{
     NAME_HEADER, RESTORED_HEADER, STORE_HEADER, admit, store_in, store_in_ping,
 };
@@ -18,8 +19,7 @@ use quorate_actors::peer_actor::pings::answer_ping;
 use quorate_actors::raft_actor::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::sockets::websocket::{Incoming, WebSocket};
-use quorate_actors::shared::node_status::{NodeStatus, first_start, level_exchange};
-use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
+use quorate_actors::settings::{Settings, peer_frame_bytes};
 use quorate_core::handshake::{Disk, Peer};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};
 use quorate_protocol::types::{Moment, NodeId, StoreId};

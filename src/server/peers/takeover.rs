@@ -1,8 +1,8 @@
 //! Answers members that still have etcd's files: see `src/etcd/takeover/`.
 
 use actix_web::{HttpRequest, HttpResponse, web};
+use quorate_actors::node_status::first_start;
 use quorate_actors::peer_actor::handshake::stop_if_fenced;
-use quorate_actors::shared::node_status::first_start;
 use quorate_protocol::types::Index;
 use serde_json::json;
 

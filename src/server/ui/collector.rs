@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
+use quorate_actors::events::Event;
 use quorate_actors::peer_actor::dial_address::{Dial, Dialler, Socket};
 use quorate_actors::peer_actor::dial_errors::NoConnection;
 use quorate_actors::peer_actor::link::connect;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::events::Event;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::types::NodeId;
 use quorate_sync::{Mutex, MutexGuard};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_actors::shared::node_status::NodeStatus;
+use quorate_actors::node_status::NodeStatus;
 use quorate_protocol::types::NodeId;
 
 use super::Collector;

@@ -1,8 +1,8 @@
 //! The header of the page: the cluster's health as this node sees it.
 
+use quorate_actors::node_status::NodeStatus;
 use quorate_actors::peer_actor::dial_errors::Cause;
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::shared::node_status::NodeStatus;
 use quorate_core::health::{
     Condition, Health, Verdict, all_alarms, assess, election_timeout, names, quorum,
 };

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_actors::node_status::NodeStatus;
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::shared::node_status::NodeStatus;
 use quorate_protocol::types::NodeId;
 use serde_json::{Map, Value, json};
 
@@ -93,7 +93,7 @@ impl PageUpdates {
         }
         new.sort_by_key(|(at, node, event)| (*at, *node, event.number));
         let surplus = new.len().saturating_sub(NEWEST);
-        let row = |(at, node, event): &(u64, u64, &quorate_actors::shared::events::Event)| {
+        let row = |(at, node, event): &(u64, u64, &quorate_actors::events::Event)| {
             let text = sentence(&[*node], event);
             json!([since_1970(*at, node_status), node, event.what, event.term, text, event.other])
         };

@@ -2,9 +2,9 @@
 //! Each question takes a connection of its own on the lane for reports, so nothing runs while nobody asks.
 
 use futures_util::future::join_all;
+use quorate_actors::events::timeline::Record;
 use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
 use quorate_actors::peer_actor::link::connect;
-use quorate_actors::shared::events::timeline::Record;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
 use serde::{Deserialize, Serialize};

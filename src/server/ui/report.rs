@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use quorate_actors::events::Event;
+use quorate_actors::events::timeline::Record;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
+use quorate_actors::node_status::event_store_handle::Past;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::runtime::sockets::tls::first_end;
 use quorate_actors::runtime::sockets::websocket::WebSocket;
 use quorate_actors::runtime::tasks::{self, OwnThread};
-use quorate_actors::shared::events::Event;
-use quorate_actors::shared::events::timeline::Record;
-use quorate_actors::shared::node_status::event_store_handle::Past;
-use quorate_actors::shared::settings::ProcessUse;
+use quorate_actors::settings::ProcessUse;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::wire::client::Status;
 use serde::{Deserialize, Serialize};

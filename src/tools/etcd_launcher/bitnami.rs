@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_actors::shared::settings::RootPassword;
+use quorate_actors::settings::RootPassword;
 use quorate_net::text;
 
 use super::flag_set::{FlagSet, environment};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_actors::shared::jwt::{Algorithm, Verifier};
+use quorate_actors::jwt::{Algorithm, Verifier};
 
 use super::flag_set::{FlagSet, duration};
 use super::refused;

@@ -1,6 +1,6 @@
 //! What the pool counts is near what the node allocates.
 
-use quorate_actors::shared::budget::{CONNECTION_BYTES, STREAM_BYTES, WATCH_BYTES};
+use quorate_actors::budget::{CONNECTION_BYTES, STREAM_BYTES, WATCH_BYTES};
 use quorate_etcd::messages::WatchResponse;
 use quorate_harness::raw::Socket;
 

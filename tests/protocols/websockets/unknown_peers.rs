@@ -4,8 +4,8 @@
 
 use std::assert_matches;
 
+use quorate_actors::node_status::level_exchange::{HEADER, LEVEL};
 use quorate_actors::peer_actor::handshake::{nonce, prove};
-use quorate_actors::shared::node_status::level_exchange::{HEADER, LEVEL};
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{
     Handshake, PICTURE_PATH, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, Refused, RefusedWhy,

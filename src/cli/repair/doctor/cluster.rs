@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_actors::shared::node_status::STATE_HANGS;
+use quorate_actors::node_status::STATE_HANGS;
 use quorate_core::health::{Advice, Condition, MemberHealth, Verdict};
 use quorate_protocol::wire::client::{MemberInfo, Status};
 

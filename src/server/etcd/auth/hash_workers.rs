@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_actors::budget::{Budget, Owner, Turn};
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::budget::{Budget, Owner, Turn};
 use quorate_etcd::Error;
 use quorate_state::fair_shares::Shareholder;
 use quorate_state::kv::users::Password;

@@ -3,7 +3,7 @@
 use quorate_actors::gateway::Client;
 use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::gateway::auth::login_token;
-use quorate_actors::shared::node_status::LOGINS_AWAITED;
+use quorate_actors::node_status::LOGINS_AWAITED;
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::Mode;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::gateway::auth::enable_logins::{change, until_required};
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::settings::RootPassword;
+use quorate_actors::settings::RootPassword;
 use quorate_state::kv::users::{ROOT, UserChange, UserOp};
 use quorate_state::kv::{Access, WriteOp};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use h2::RecvStream;
-use quorate_actors::shared::budget::{Charge, Purpose, SMALL_REQUEST_BYTES};
+use quorate_actors::budget::{Charge, Purpose, SMALL_REQUEST_BYTES};
 use quorate_etcd::{Code, Error};
 
 use super::framing::{Framing, malformed};

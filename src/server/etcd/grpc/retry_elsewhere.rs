@@ -13,8 +13,8 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::time::Duration;
 
+use quorate_actors::node_status::NodeStatus;
 use quorate_actors::runtime::supervisor;
-use quorate_actors::shared::node_status::NodeStatus;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep};
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorate_actors::shared::budget::{Account, Charge, Purpose};
+use quorate_actors::budget::{Account, Charge, Purpose};
 use quorate_etcd::Error;
 use tokio::sync::Semaphore;
 

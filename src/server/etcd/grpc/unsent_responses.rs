@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_actors::shared::budget::{Account, Charge, Purpose};
+use quorate_actors::budget::{Account, Charge, Purpose};
 use tokio::sync::{Mutex, Notify};
 
 use super::stream_timeouts::StreamTimeouts;

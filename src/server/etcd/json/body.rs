@@ -5,8 +5,8 @@ use std::time::Duration;
 use actix_http::Payload;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use quorate_actors::budget::SMALL_REQUEST_BYTES;
 use quorate_actors::runtime::sockets::pace::Pace;
-use quorate_actors::shared::budget::SMALL_REQUEST_BYTES;
 use quorate_etcd::{Code, Error};
 
 use crate::etcd::{Api, Call};

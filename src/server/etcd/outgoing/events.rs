@@ -5,9 +5,9 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Bytes, BytesMut};
+use quorate_actors::budget::{Budgets, Share};
 use quorate_actors::gateway::answer::{Body, ChargedAnswer, Form};
 use quorate_actors::runtime::value_reads;
-use quorate_actors::shared::budget::{Budgets, Share};
 use quorate_etcd::Error;
 use quorate_etcd::watch::{Message, event};
 use quorate_state::kv::{KeyChange, Value};

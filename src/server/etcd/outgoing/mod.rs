@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
 use prost::Message;
+use quorate_actors::budget::Account;
 use quorate_actors::gateway::answer::{Body, ChargedAnswer};
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::budget::Account;
 use quorate_etcd::Error;
 use serde::Serialize;
 

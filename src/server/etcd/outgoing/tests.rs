@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use quorate_actors::shared::budget::{Budget, Budgets, Owner};
-use quorate_actors::shared::settings::Queues;
+use quorate_actors::budget::{Budget, Budgets, Owner};
+use quorate_actors::settings::Queues;
 use quorate_etcd::messages::{
     AuthRoleGetResponse, DeleteRangeResponse, Event, KeyValue, LeaderResponse, LeaseLeasesResponse,
     LeaseStatus, LeaseTimeToLiveResponse, Permission, PutResponse, RangeResponse,

@@ -6,9 +6,9 @@ use std::future::{pending, ready};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
+use quorate_actors::budget::{ConnectionSlot, Kind, STREAM_BYTES};
 use quorate_actors::gateway::StreamMemory;
 use quorate_actors::gateway::answer::ChargedAnswer;
-use quorate_actors::shared::budget::{ConnectionSlot, Kind, STREAM_BYTES};
 use quorate_etcd::{Code, Error};
 
 use super::call::Call;

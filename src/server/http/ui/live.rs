@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
+use quorate_actors::jwt;
 use quorate_actors::runtime::sockets::websocket::{Incoming, WebSocket};
-use quorate_actors::shared::jwt;
 use quorate_protocol::wire::client::{ErrorCode, Failure, MemberInfo, Op, shortened};
 use serde::Deserialize;
 use serde_json::json;

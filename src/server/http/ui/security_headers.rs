@@ -5,7 +5,7 @@ use actix_web::http::header::{
 };
 use actix_web::http::uri::Authority;
 use actix_web::{HttpRequest, HttpResponseBuilder};
-use quorate_actors::shared::node_status::NodeStatus;
+use quorate_actors::node_status::NodeStatus;
 
 use crate::accept::{OnConnection, Scheme};
 

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use quorate_actors::shared::events::EventKind;
+use quorate_actors::events::EventKind;
 use serde::Serialize;
 
 use super::failover::Failover;
 use super::replay::{Step, belongs, is_same, merge, steps};
 use super::timeline::{Record, Timeline};
-use quorate_actors::shared::events::describe::{names, sentence};
+use quorate_actors::events::describe::{names, sentence};
 
 /// The most entries besides the failovers.
 const NEWEST: usize = 100;

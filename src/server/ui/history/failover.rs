@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_actors::shared::events::EventKind as Kind;
+use quorate_actors::events::EventKind as Kind;
 use quorate_raft::StepDownReason;
 
 use super::timeline::{Record, Timeline};
-use quorate_actors::shared::events::describe::{duration, names};
+use quorate_actors::events::describe::{duration, names};
 
 /// The most failovers that are described.
 const NEWEST: usize = 60;

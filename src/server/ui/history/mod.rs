@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_actors::node_status::NodeStatus;
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::shared::node_status::NodeStatus;
 use quorate_protocol::types::NodeId;
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ mod roles;
 mod tests;
 mod timeline;
 
-pub(super) use quorate_actors::shared::events::describe::sentence;
+pub(super) use quorate_actors::events::describe::sentence;
 pub(super) use replay::Replay;
 use timeline::{Timeline, silent_since};
 

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use quorate_actors::shared::events::{Event, EventKind};
+use quorate_actors::events::{Event, EventKind};
 use serde::Serialize;
 
 use super::failover::{Cause, Failover, find};
 use super::timeline::{Record, Timeline};
-use quorate_actors::shared::events::describe::sentence;
+use quorate_actors::events::describe::sentence;
 
 /// The most steps in a replay. A longer one loses its middle.
 const LONGEST: usize = 60;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use quorate_actors::shared::events::EventKind;
+use quorate_actors::events::EventKind;
 use serde::Serialize;
 
 use super::failover::{Cause, Failover, last_heard};

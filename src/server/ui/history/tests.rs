@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_actors::shared::events::{ALL_KINDS, Event, EventKind};
+use quorate_actors::events::{ALL_KINDS, Event, EventKind};
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::types::NodeId;
 use serde_json::{Value, json};

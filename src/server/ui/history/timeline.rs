@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use quorate_actors::shared::events::{Event, EventKind};
+use quorate_actors::events::{Event, EventKind};
 use quorate_protocol::types::NodeId;
 
 use crate::ui::collector::NodeState;

@@ -1,4 +1,4 @@
-// How each kind of event is drawn. A test compares the names with actors/shared/events/mod.rs.
+// How each kind of event is drawn. A test compares the names with actors/events/mod.rs.
 
 /**
  * @typedef {object} Effect

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Instant;
 
-use quorate_actors::shared::node_status::level_exchange::draw;
+use quorate_actors::node_status::level_exchange::draw;
 use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory};
 use quorate_backup::verified_source::Verified;
 use quorate_config::Config;

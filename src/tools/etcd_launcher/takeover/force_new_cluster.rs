@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use std::thread::sleep;
 
-use quorate_actors::shared::node_status::level_exchange::draw;
+use quorate_actors::node_status::level_exchange::draw;
 use quorate_backup::verified_source::Verified;
 use quorate_etcd::takeover::{Stage, force_new_cluster};
 use quorate_protocol::types::{ClusterId, Membership, NodeId};

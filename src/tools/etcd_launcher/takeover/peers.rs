@@ -4,8 +4,8 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_actors::node_status::first_start;
 use quorate_actors::runtime::sockets::tls::Tls;
-use quorate_actors::shared::node_status::first_start;
 use quorate_client::http::refusal::plain;
 use quorate_config::Config;
 use quorate_etcd::takeover::{Caller, Stage};

@@ -86,7 +86,7 @@ impl Drop for SharedCharge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::budget::Pool;
+    use crate::budget::Pool;
 
     #[test]
     fn a_value_counts_once_for_each_connection_and_once_for_the_node() {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use quorate_sync::Published;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::events::Event;
+use crate::events::timeline::{Incident, Record, Unsaved};
 use crate::runtime::clock::unix_ms;
-use crate::shared::events::Event;
-use crate::shared::events::timeline::{Incident, Record, Unsaved};
 
 /// The most messages that wait for the actor.
 const MAILBOX: usize = 4_096;

@@ -10,7 +10,6 @@ mod fair_queue;
 mod fair_semaphore;
 mod list_turns;
 mod memory_pool;
-mod memory_table;
 mod nonblocking;
 mod recent_work;
 mod shared_values;
@@ -26,14 +25,12 @@ pub use memory_pool::{
     Account, CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Pool, Purpose, STREAM_BYTES, WATCH_BYTES,
     peak_of_charges,
 };
-pub(crate) use memory_table::InUse;
-pub use memory_table::MemoryTable;
 pub use nonblocking::Share;
 use nonblocking::Shares;
 pub(crate) use recent_work::RecentWork;
 pub use shared_values::{SharedCharge, SharedValue};
 
-use crate::shared::settings::Queues;
+use crate::settings::Queues;
 
 /// How many connections and sessions are kept beyond their limits, for operators.
 pub const SPARE: usize = 16;

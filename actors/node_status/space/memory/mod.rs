@@ -15,11 +15,12 @@ use quorate_state::kv::in_words;
 
 use super::POLL_INTERVAL;
 use super::memory_pressure::Pressure;
+use crate::budget::{Pool, Purpose};
+use crate::node_status::NodeStatus;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
-use crate::shared::budget::{InUse, MemoryTable, Pool, Purpose};
-use crate::shared::node_status::NodeStatus;
-use crate::shared::settings::{Memory, Room};
+use crate::settings::{InUse, MemoryTable};
+use crate::settings::{Memory, Room};
 
 /// How many times as often a node measures its memory once half of it is used.
 const CLOSE_LOOKS: u32 = 8;

@@ -8,7 +8,7 @@ use quorate_protocol::types::Moment;
 use quorate_sync::Published;
 use tokio::sync::Notify;
 
-use crate::shared::budget::MemoryTable;
+use crate::settings::MemoryTable;
 
 /// From this percentage of the memory on, the node closes connections even if their accounts are
 /// within the allowance, because it is about to be killed. Its code needs some of the rest.

@@ -11,7 +11,7 @@ use quorate_state::fair_shares::{self, Shareholder, Shares};
 use quorate_sync::Mutex;
 
 use super::Pool;
-use crate::shared::settings::Queues;
+use crate::settings::Queues;
 
 /// A resource with a limit of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

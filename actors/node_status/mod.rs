@@ -30,10 +30,10 @@ use quorate_protocol::wire::client::{Failure, Leader};
 use quorate_raft::Status;
 use quorate_sync::Current;
 
+use crate::events::timeline;
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls::Tls;
-use crate::shared::events::timeline;
-use crate::shared::settings::{Exposure, Settings};
+use crate::settings::{Exposure, Settings};
 
 pub mod cluster_conflicts;
 pub mod duplicate_members;

@@ -12,16 +12,18 @@ use quorate_raft as raft;
 use quorate_state::kv::Page;
 use quorate_state::watch::Bounds;
 
+use crate::jwt::Verifier;
 use crate::runtime::sockets::tls::Tls;
-use crate::shared::budget::MemoryTable;
-use crate::shared::jwt::Verifier;
 
 mod exposure;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod memory_table;
 mod peer_secrets;
 
 pub use exposure::{Exposure, FirstTokens};
+pub(crate) use memory_table::InUse;
+pub use memory_table::MemoryTable;
 pub use peer_secrets::Secrets;
 
 /// A node's settings.

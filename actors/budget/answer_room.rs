@@ -101,7 +101,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::shared::budget::Pool;
+    use crate::budget::Pool;
 
     const MIB: u64 = 1 << 20;
 

@@ -3,7 +3,7 @@
 use quorate_core::capacity::Policy;
 
 use super::*;
-use crate::shared::node_status::space::Shortage;
+use crate::node_status::space::Shortage;
 
 fn gauge(total: u64, has_own_quota: bool) -> MemoryGauge {
     let policy = Policy { has_own_quota, ..Policy::UNLIMITED };

@@ -7,11 +7,11 @@ use quorate_protocol::types::Moment;
 use quorate_raft as raft;
 use quorate_state::kv::MemoryFiles;
 
+use crate::node_status::NodeStatus;
+use crate::node_status::event_store_handle::EventStore;
+use crate::node_status::metadata_handle::Metadata;
+use crate::node_status::space::Space;
 use crate::runtime::clock::Clock;
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::event_store_handle::EventStore;
-use crate::shared::node_status::metadata_handle::Metadata;
-use crate::shared::node_status::space::Space;
 
 #[derive(Debug)]
 struct Free(u64);
@@ -28,7 +28,7 @@ impl FreeSpace for Free {
 
 /// The status of a starting node whose disk has `free` bytes and must keep `reserve` bytes free.
 pub(crate) fn node_status(free: u64, reserve: u64) -> Arc<NodeStatus> {
-    let settings = crate::shared::settings::fixture::settings(1, None);
+    let settings = crate::settings::fixture::settings(1, None);
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
     let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
     let (event_store, metadata) =
