@@ -110,36 +110,31 @@ impl connection::Host for Host<'_> {
     }
 
     fn require_leader(&mut self) -> Result<(), Failure> {
-        if self.client.reaches_leader() {
-            Ok(())
-        } else {
-            Err(self.client.gateway.node_status.not_leader())
-        }
+        if self.client.reaches_leader() { Ok(()) } else { Err(self.client.gateway.not_leader()) }
     }
 
     fn without_store(&self, op: &Op) -> Option<OpResult> {
         let gateway = &self.client.gateway;
-        let shared = &gateway.node_status.shared;
-        if shared.has_store() {
+        if gateway.has_store() {
             return None;
         }
         // The store may still arrive meanwhile.
         Some(match op {
             Op::Status => Ok(Success::Status(Box::new(gateway.status_without_store()?))),
             // The status has this list too, and the Rust client asks for it when it connects.
-            Op::Members => Ok(Success::Members(gateway.node_status.members())),
+            Op::Members => Ok(Success::Members(gateway.members())),
             Op::Ping | Op::Bye => Ok(Success::Empty),
             // The client must not retry, since no other node can do this.
             Op::Admin(Admin::Snapshot) => {
-                Err(Failure { code: ErrorCode::Unsupported, ..shared.require_store().err()? })
+                Err(Failure { code: ErrorCode::Unsupported, ..gateway.require_store().err()? })
             }
-            _ => Err(shared.require_store().err()?),
+            _ => Err(gateway.require_store().err()?),
         })
     }
 
     fn check_token(&mut self) -> Result<u64, Failure> {
         // A node without a store cannot tell, and shows nothing that needs a token.
-        if !self.client.gateway.node_status.shared.has_store() {
+        if !self.client.gateway.has_store() {
             return Ok(0);
         }
         Ok(self.client.caller()?.narrowings())
@@ -205,7 +200,7 @@ impl connection::Host for Host<'_> {
         let caller = Caller::with_token(hello.token.as_deref()).coming_from(self.client.origin());
         let may_see_empty_node = caller.may_see_empty_node();
         self.client.present(caller);
-        if may_see_empty_node && !self.client.gateway.node_status.shared.has_store() {
+        if may_see_empty_node && !self.client.gateway.has_store() {
             Standing::AtEmptyNode
         } else if self.client.is_known() {
             Standing::Known
@@ -222,7 +217,7 @@ impl connection::Host for Host<'_> {
 
     fn bind(&mut self, wish: Relay, round_trip: Duration) -> bool {
         let client = self.client;
-        if wish == Relay::Never || client.gateway.node_status.leads() {
+        if wish == Relay::Never || client.gateway.leads() {
             return false;
         }
         self.parts.has_asked_tunnel = true;
@@ -259,18 +254,7 @@ impl connection::Host for Host<'_> {
     }
 
     fn welcome(&self, session: Option<SessionId>, next_id: u64) -> Welcome {
-        let gateway = &self.client.gateway;
-        let node_status = &gateway.node_status;
-        Welcome {
-            session: SessionId::or_zero(session),
-            node: node_status.node(),
-            leader: node_status.leader(),
-            cluster: node_status.cluster().to_owned(),
-            version: node_status.version().to_owned(),
-            limits: gateway.limits,
-            store: node_status.store().0,
-            next_id,
-        }
+        self.client.gateway.welcome(session, next_id)
     }
 
     fn observe(&mut self, Request { id, op, .. }: &Request, session: Option<Option<SessionId>>) {
@@ -325,7 +309,7 @@ impl connection::Host for Host<'_> {
             }
             Action::Members => {
                 self.client.count(|| Activity::named(Op::Members.name()));
-                return Some(Ok(Success::Members(self.client.gateway.node_status.members())));
+                return Some(Ok(Success::Members(self.client.gateway.members())));
             }
             Action::Watch(op) => return self.watch(id, op).err().map(Err),
             Action::Authenticate => {

@@ -116,7 +116,7 @@ impl ClientSessionActor {
             watches: None,
             scheduled: Scheduled::default(),
         };
-        let connection = Connection::new(gateway.node_status.clock.now());
+        let connection = Connection::new(gateway.now());
         Self { connection, client: Rc::new(client), parts }
     }
 
@@ -168,10 +168,10 @@ impl ClientSessionActor {
 
     /// Hands answers and events to the socket, until `most` bytes wait there.
     fn flush_until(&mut self, most: usize) {
-        let Gateway { node_status, metrics, .. } = &*self.client.gateway;
+        let gateway = &self.client.gateway;
         let Parts { output, watches, timers, .. } = &mut self.parts;
         let session = self.connection.session();
-        output.flush_answers(most, session != Some(None), node_status, |id, is_ok| {
+        output.flush_answers(most, session != Some(None), gateway, |id, is_ok| {
             if let Some(session) = session.map(SessionId::or_zero) {
                 log::trace!("request {session}:{id} answered, ok: {is_ok}");
             }
@@ -179,8 +179,8 @@ impl ClientSessionActor {
         if let Some(watches) = watches {
             output.flush_notices(&self.client, watches, |id, result| {
                 self.connection.watch_answered();
-                timers.advance(node_status.clock.now());
-                count(metrics, timers, id, result);
+                timers.advance(gateway.now());
+                count(&gateway.metrics, timers, id, result);
             });
         }
     }
@@ -205,14 +205,14 @@ impl ClientSessionActor {
         self.parts.scheduled.sign_check = false;
         let gateway = &self.client.gateway;
         let tunnel_bytes = self.client.tunnel().map(|_| gateway.tunnel_load.bytes());
-        let write_delay = gateway.node_status.raft().write_delay;
+        let write_delay = gateway.write_delay();
         if self.is_awaited() {
             let is_due = self.parts.output.check_signs(tunnel_bytes, write_delay);
             if is_due && self.connection.understands_signs() {
                 self.parts.output.send_sign();
             }
         }
-        let state_hangs = gateway.node_status.raft().state_hangs();
+        let state_hangs = gateway.state_hangs();
         if self.connection.has_unanswered() && self.parts.output.waits_in_vain(state_hangs) {
             let reason = "the node does not apply entries: connect to another one";
             return self.close(1012, reason, ctx);
@@ -284,7 +284,7 @@ impl Actor for ClientSessionActor {
         self.parts.input.end();
         self.parts.unbind(&self.client);
         self.parts.watches = None;
-        self.parts.timers.abandon(self.client.gateway.node_status.clock.now());
+        self.parts.timers.abandon(self.client.gateway.now());
     }
 }
 

@@ -6,17 +6,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::tunnel::SignsOfLife;
-use quorate_protocol::wire::client::{
-    OpResult, encode_answer, encode_hello_answer, encode_reply, encode_watch_answer,
-};
+use quorate_protocol::wire::client::{OpResult, encode_answer, encode_reply, encode_watch_answer};
 use quorate_state::watch::Notice;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::socket::Outgoing;
 use crate::budget::{Account, Charge, Purpose};
 use crate::gateway::answer::{ChargedAnswer, native};
-use crate::gateway::{Client, Watches};
-use crate::node_status::NodeStatus;
+use crate::gateway::{Client, Gateway, Watches};
 
 /// Replies are handed to the socket in messages of about this size. A longer reply is a message of
 /// its own, which is encoded as the socket takes it.
@@ -126,7 +123,7 @@ impl Output {
         &mut self,
         most: usize,
         has_session: bool,
-        node_status: &NodeStatus,
+        gateway: &Gateway,
         mut sent: impl FnMut(u64, bool),
     ) {
         while !self.answers.is_empty() && self.unsent < most {
@@ -142,7 +139,7 @@ impl Output {
                         self.short_bytes -= bytes;
                         let result = result
                             .map_err(|it| if has_session { it } else { it.without_session() });
-                        encode_short(&mut message, id, &result, node_status);
+                        encode_short(&mut message, id, &result, gateway);
                     }
                     Waiting::Long(answer) => long = join(&mut message, *answer),
                 }
@@ -160,7 +157,7 @@ impl Output {
         watches: &mut Watches,
         mut answered: impl FnMut(u64, &OpResult),
     ) {
-        let node_status = &client.gateway.node_status;
+        let gateway = &client.gateway;
         while !self.notices.is_empty() && self.unsent < AHEAD_BYTES {
             let mut message = BytesMut::with_capacity(self.usual);
             let mut long = None;
@@ -179,10 +176,10 @@ impl Output {
                     }
                     Notice::Answer(result) => {
                         answered(id, &result);
-                        encode_watch_answer(&mut message, id, &result, node_status.store());
+                        encode_watch_answer(&mut message, id, &result, gateway.store());
                     }
                     Notice::End(failure) => {
-                        encode_short(&mut message, id, &Err(failure), node_status);
+                        encode_short(&mut message, id, &Err(failure), gateway);
                     }
                     Notice::Report => watches.report(),
                     Notice::Stream(_) => {}
@@ -234,10 +231,9 @@ fn join(message: &mut BytesMut, answer: ChargedAnswer) -> Option<ChargedAnswer> 
 }
 
 #[expect(clippy::disallowed_methods, reason = "the result is short")]
-fn encode_short(message: &mut BytesMut, id: u64, result: &OpResult, node: &NodeStatus) {
-    if id != 0 {
-        return encode_answer(message, id, result);
+fn encode_short(message: &mut BytesMut, id: u64, result: &OpResult, gateway: &Gateway) {
+    match id {
+        0 => gateway.encode_hello_answer(message, result),
+        _ => encode_answer(message, id, result),
     }
-    let members: Vec<_> = node.members().into_iter().map(|it| it.client).collect();
-    encode_hello_answer(message, result, node.cluster(), node.store(), &members);
 }

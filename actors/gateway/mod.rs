@@ -55,6 +55,7 @@ mod client;
 pub(crate) mod dispatch;
 pub(crate) mod forward;
 mod metering;
+mod node_facts;
 mod permits;
 mod ranges;
 mod refused_retries;
@@ -81,8 +82,7 @@ const BACKUPS: usize = 2;
 /// What the clients of one thread share. Its own methods check no rights.
 #[derive(Clone)]
 pub struct Gateway {
-    /// What the parts of the node publish.
-    pub node_status: Arc<NodeStatus>,
+    node_status: Arc<NodeStatus>,
     /// The keys and tokens, as applied here.
     pub state: Arc<SharedState>,
     /// What tokens are checked against.

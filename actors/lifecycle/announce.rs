@@ -11,12 +11,13 @@ use tokio::time::sleep;
 use super::POLL_INTERVAL;
 use crate::gateway::Gateway;
 use crate::gateway::forward::Call;
+use crate::node_status::NodeStatus;
 
 /// How often a node that has started checks what the cluster has on record.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Never returns: a node that catches up may first see an earlier member with the same id.
-pub(super) async fn run(gateway: Arc<Gateway>) {
+pub(super) async fn run(gateway: Arc<Gateway>, node_status: Arc<NodeStatus>) {
     let settings = &gateway.settings;
     let id = settings.id;
     let address = &settings.client_advertise;
@@ -27,9 +28,9 @@ pub(super) async fn run(gateway: Arc<Gateway>) {
     let mut announced_in = None;
     loop {
         sleep(if is_starting { POLL_INTERVAL } else { INTERVAL }).await;
-        let term = Some(gateway.node_status.raft().term);
-        let (status, members) = gateway.node_status.membership();
-        let own = members.member(id).filter(|_| gateway.node_status.not_ready().is_none());
+        let term = Some(node_status.raft().term);
+        let (status, members) = node_status.membership();
+        let own = members.member(id).filter(|_| node_status.not_ready().is_none());
         let Some(own) = own else { continue };
         let lacks_address = own.client != *address && (is_starting || own.client == own.peer);
         let lacks_name = !name.is_empty() && own.name != *name && announced_in != term;

@@ -25,6 +25,7 @@ use crate::gateway::Gateway;
 use crate::gateway::forward::Call;
 use crate::log_store_actor::LogStoreActor;
 use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
+use crate::node_status::NodeStatus;
 use crate::peer_actor::dial_address::Dialler;
 use crate::raft_actor::RaftActor;
 use crate::runtime::tasks::OwnThread;
@@ -76,6 +77,8 @@ pub struct Start {
 pub struct Actors {
     /// The gateway to the actors, for the clients of one thread.
     pub gateway: Arc<Gateway>,
+    /// What the parts of the node publish.
+    pub node_status: Arc<NodeStatus>,
     /// Prepares connections to the peers.
     pub dialler: Dialler,
     /// Receives the peers' messages.
@@ -97,7 +100,7 @@ impl Actors {
 
     /// Begins a planned stop: the probes fail, and the timeline records it.
     pub fn announce_stop(&self) {
-        let node_status = &self.gateway.node_status;
+        let node_status = &self.node_status;
         node_status.shutdown_stage.announce();
         node_status.event_store.record(timeline::NODE, timeline::stopping(node_status.node()));
     }
@@ -112,10 +115,10 @@ impl Actors {
 
     /// Hands leadership over, answers or fails the requests in flight, and syncs the log.
     pub async fn stop(&self) {
-        self.gateway.node_status.shutdown_stage.leave();
+        self.node_status.shutdown_stage.leave();
         self.hand_over().await;
         self.await_intact_checkpoint().await;
-        self.gateway.node_status.shutdown_stage.stop();
+        self.node_status.shutdown_stage.stop();
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
         let Gateway { tunnel, local, .. } = &*self.gateway;
         let threads = self.gateway.threads();
@@ -138,7 +141,7 @@ impl Actors {
 
     /// While the checkpoint is damaged, memory may have the only intact copy of the state.
     async fn await_intact_checkpoint(&self) {
-        let node_status = &self.gateway.node_status;
+        let node_status = &self.node_status;
         let is_damaged = || node_status.space.is_checkpoint_damaged.load(Ordering::Relaxed);
         let replaced = async {
             while is_damaged() && node_status.shared.require_state().is_ok() {
@@ -152,7 +155,7 @@ impl Actors {
 
     /// Transfers leadership, so that clients do not wait for an election.
     async fn hand_over(&self) {
-        let node_status = &self.gateway.node_status;
+        let node_status = &self.node_status;
         let time = self.dialler.settings.transfer_on_stop;
         let alone = node_status.membership().1.voters().count() < 2;
         if !node_status.leads() || time.is_zero() || alone {
@@ -183,7 +186,7 @@ impl Actors {
         let id = settings.id;
         let peer = settings.peer_advertise.clone();
         let client = settings.client_advertise.clone();
-        let members = self.gateway.node_status.members();
+        let members = self.node_status.members();
         if members.iter().any(|it| it.id == id && it.peer == peer && it.client == client) {
             return Ok(());
         }

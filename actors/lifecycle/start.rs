@@ -128,10 +128,11 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     };
     let background = OwnThread::named("upkeep");
     let gateway = start_gateway(&background, local, dialler.clone(), metrics.clone());
-    let housekeeping = start.node_files.map(|it| housekeeping::start(it.into(), &gateway));
+    let housekeeping =
+        start.node_files.map(|it| housekeeping::start(it.into(), &gateway, &node_status));
     scrub::start(start.state_files, gateway.local.clone());
     repack_memory::start(gateway.local.state_machine.clone(), Arc::clone(&node_status), metrics);
-    start_announcing(&background, Arc::clone(&gateway));
+    start_announcing(&background, Arc::clone(&gateway), Arc::clone(&node_status));
     start_shedding(&background, &gateway);
     tasks::spawn(peer_actor::reconnect_check::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.
@@ -143,7 +144,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         mailbox: Some(writes),
     };
     OwnThread::named("directory").start(|| actor);
-    Actors { gateway, dialler, raft, snapshots, background, housekeeping, log_store }
+    Actors { gateway, node_status, dialler, raft, snapshots, background, housekeeping, log_store }
 }
 
 /// Publishes what the node knows from its disk.
@@ -203,11 +204,11 @@ fn start_gateway(
 }
 
 /// Makes the node's name and its client address known.
-fn start_announcing(background: &OwnThread, gateway: Arc<Gateway>) {
+fn start_announcing(background: &OwnThread, gateway: Arc<Gateway>, node_status: Arc<NodeStatus>) {
     let name = &gateway.settings.web.etcd_name;
-    gateway.node_status.shared.names.learn(gateway.settings.id, Some(name.as_bytes()));
+    node_status.shared.names.learn(gateway.settings.id, Some(name.as_bytes()));
     if gateway.settings.joined || !name.is_empty() {
-        background.call(|| drop(tasks::spawn(super::announce::run(gateway))));
+        background.call(|| drop(tasks::spawn(super::announce::run(gateway, node_status))));
     }
 }
 

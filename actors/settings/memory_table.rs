@@ -25,7 +25,7 @@ pub struct MemoryTable {
     pub checkpoint: u64,
     /// The entries that are not applied yet, on their way to followers, or kept for them.
     pub log: u64,
-    /// All that clients cause. See [`Pool`](super::Pool).
+    /// All that clients cause. See [`Pool`](crate::budget::Pool).
     pub clients: u64,
 }
 

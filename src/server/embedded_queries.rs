@@ -35,7 +35,7 @@ impl Probe {
     /// The node's state. Call it on a thread of the node.
     #[must_use]
     pub fn check(&self) -> Option<Alive> {
-        let node_status = &self.0.get()?.actors.gateway.node_status;
+        let node_status = &self.0.get()?.actors.node_status;
         let not_ready = node_status.not_ready();
         Some(Alive {
             is_stuck: not_ready.is_some() && supervisor::stuck().is_some(),
@@ -57,13 +57,13 @@ impl Probe {
     /// A channel that reports the leader that this node knows, and each later change.
     #[must_use]
     pub fn leaders(&self) -> Option<watch::Receiver<KnownLeader>> {
-        Some(self.0.get()?.actors.gateway.node_status.leadership.subscribe())
+        Some(self.0.get()?.actors.node_status.leadership.subscribe())
     }
 
     /// A channel that reports each later change of the members.
     #[must_use]
     pub fn changes_of_members(&self) -> Option<watch::Receiver<()>> {
-        Some(self.0.get()?.actors.gateway.node_status.leadership.members.subscribe())
+        Some(self.0.get()?.actors.node_status.leadership.members.subscribe())
     }
 
     /// The cluster's id, the last index in this node's log, and the members at that index. `None`
@@ -71,7 +71,7 @@ impl Probe {
     #[must_use]
     pub fn membership(&self) -> Option<(ClusterId, Index, Membership)> {
         let Parts { actors, settings, .. } = self.0.get()?;
-        let node_status = &actors.gateway.node_status;
+        let node_status = &actors.node_status;
         (!node_status.shared.is_directory_lost()).then(|| {
             let raft = node_status.raft();
             (settings.cluster_id, raft.last_index, raft.membership.clone())
@@ -93,8 +93,15 @@ impl Probe {
     #[must_use]
     pub fn metrics(&self) -> Option<String> {
         let Parts { actors, etcd, connections, .. } = self.0.get()?;
-        let api = Api::new(Arc::clone(&actors.gateway), Arc::clone(etcd));
+        let api = Api::new(actors, Arc::clone(etcd));
         let status = actors.gateway.figures();
-        Some(metrics::text(&actors.gateway, &status, connections, &api, Format::Prometheus))
+        Some(metrics::text(
+            &actors.gateway,
+            &actors.node_status,
+            &status,
+            connections,
+            &api,
+            Format::Prometheus,
+        ))
     }
 }

@@ -98,9 +98,13 @@ fn listen(
     server.listen(format!("{address:?}").to_lowercase(), listener, move || {
         let parts = start();
         let gateway = Arc::clone(&parts.actors.gateway);
-        let api = Rc::new(Api::new(Arc::clone(&gateway), Arc::clone(&parts.etcd)));
-        let web =
-            Web { gateway, collector: parts.collector.clone(), connections: connections.clone() };
+        let api = Rc::new(Api::new(&parts.actors, Arc::clone(&parts.etcd)));
+        let web = Web {
+            gateway,
+            node_status: Arc::clone(&parts.actors.node_status),
+            collector: parts.collector.clone(),
+            connections: connections.clone(),
+        };
         let app = || app(&parts, web.clone(), Rc::clone(&api), address);
         let routes = web_server(app());
         let http = http(app(), routes.clone(), address, local, stops.clone());

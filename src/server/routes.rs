@@ -55,7 +55,12 @@ impl Parts {
             tasks::spawn(first_tokens::require(Arc::clone(&own)));
             tasks::spawn(etcd::require_logins(own));
         });
-        let reporter = Reporter { gateway: gateway.clone(), process: settings.process, background };
+        let reporter = Reporter {
+            gateway: gateway.clone(),
+            node_status: Arc::clone(&actors.node_status),
+            process: settings.process,
+            background,
+        };
         let arriving = Arriving::new(settings.queues.arriving_bytes);
         Self {
             collector: Collector::new(reporter.clone(), dialler.clone()),
@@ -288,7 +293,7 @@ fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
 }
 
 fn origin_fault(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<String> {
-    let clients = || client_addresses(&parts.actors.gateway.node_status);
+    let clients = || client_addresses(&parts.actors.node_status);
     origin::refusal(request.uri(), request.headers(), &parts.settings.web, nameless, clients)
 }
 

@@ -143,7 +143,7 @@ fn client_worker(running: Arc<OnceLock<Parts>>, shutdown: ShutdownHandle) -> Wor
 async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Duration) {
     log::info!("node: stopping");
     if let Some(parts) = running.get() {
-        let shutdown_stage = &parts.actors.gateway.node_status.shutdown_stage;
+        let shutdown_stage = &parts.actors.node_status.shutdown_stage;
         parts.actors.announce_stop();
         sleep(parts.settings.web.stop_delay).await;
         shutdown_stage.leave();

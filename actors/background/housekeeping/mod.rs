@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::gateway::Gateway;
+use crate::node_status::NodeStatus;
 use crate::runtime::tasks;
 
 mod alarm_log;
@@ -29,8 +30,11 @@ pub use node_files::{NodeFiles, Notes, Reloaded};
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the threads.
-pub(crate) fn start(files: Arc<dyn NodeFiles>, gateway: &Arc<Gateway>) -> Finish {
-    let node_status = &gateway.node_status;
+pub(crate) fn start(
+    files: Arc<dyn NodeFiles>,
+    gateway: &Arc<Gateway>,
+    node_status: &Arc<NodeStatus>,
+) -> Finish {
     let finish = data_directory::start(
         Arc::clone(&files),
         Arc::clone(node_status),
@@ -38,14 +42,16 @@ pub(crate) fn start(files: Arc<dyn NodeFiles>, gateway: &Arc<Gateway>) -> Finish
     );
     tasks::spawn(own_names::watch(Arc::clone(&files), Arc::clone(node_status)));
     let mut reloader = reload::Reloader::new(Arc::clone(&files));
-    repeat("reload", gateway, move |gateway| {
-        reloader.reload(&gateway.settings, &gateway.node_status);
+    repeat("reload", gateway, node_status, move |gateway, node_status| {
+        reloader.reload(&gateway.settings, node_status);
     });
-    repeat("recovery", gateway, move |gateway| token_recovery::answer_request(&*files, gateway));
+    repeat("recovery", gateway, node_status, move |gateway, node_status| {
+        token_recovery::answer_request(&*files, gateway, node_status);
+    });
     let mut alarm_log = alarm_log::AlarmLog::default();
-    repeat("alarms", gateway, move |gateway| {
-        token_shares::examine(gateway);
-        alarm_log.update(&gateway.node_status);
+    repeat("alarms", gateway, node_status, move |gateway, node_status| {
+        token_shares::examine(gateway, node_status);
+        alarm_log.update(node_status);
     });
     finish
 }
@@ -54,12 +60,14 @@ pub(crate) fn start(files: Arc<dyn NodeFiles>, gateway: &Arc<Gateway>) -> Finish
 fn repeat(
     thread: &'static str,
     gateway: &Arc<Gateway>,
-    mut job: impl FnMut(&Gateway) + Send + 'static,
+    node_status: &Arc<NodeStatus>,
+    mut job: impl FnMut(&Gateway, &NodeStatus) + Send + 'static,
 ) {
     let gateway = Arc::clone(gateway);
+    let node_status = Arc::clone(node_status);
     tasks::spawn_thread(thread, move || {
         while tasks::goes_on() {
-            job(&gateway);
+            job(&gateway, &node_status);
             tasks::pause(INTERVAL);
         }
     });

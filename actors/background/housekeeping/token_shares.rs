@@ -9,6 +9,7 @@ use quorate_state::kv::Command;
 
 use crate::gateway::Gateway;
 use crate::messages::reply::Reply;
+use crate::node_status::NodeStatus;
 use crate::runtime::clock::unix_ms;
 
 /// The most sessions that are closed in one round, so that other writes wait little.
@@ -21,18 +22,18 @@ const FEW_SESSIONS: u64 = 32;
 /// How long the alarm lasts after the node has closed connections to free memory.
 const CLOSING_ALARM: Duration = Duration::from_secs(60);
 
-pub(super) fn examine(gateway: &Gateway) {
-    let cause = greed(gateway).or_else(|| closing(gateway));
-    if gateway.node_status.findings.get().greed != cause {
-        gateway.node_status.findings.update(|found| found.greed.clone_from(&cause));
+pub(super) fn examine(gateway: &Gateway, node_status: &NodeStatus) {
+    let cause = greed(gateway, node_status).or_else(|| closing(node_status));
+    if node_status.findings.get().greed != cause {
+        node_status.findings.update(|found| found.greed.clone_from(&cause));
     }
     gateway.client_stats.close_abandoned();
-    if gateway.node_status.leads() {
+    if node_status.leads() {
         close_abandoned_sessions(gateway);
     }
 }
 
-fn closing(Gateway { node_status, .. }: &Gateway) -> Option<String> {
+fn closing(node_status: &NodeStatus) -> Option<String> {
     let text = "has closed connections within the last minute, because its memory ran short: quorate \
                 events names them. Stop their programs, or give the node more memory";
     node_status
@@ -42,7 +43,10 @@ fn closing(Gateway { node_status, .. }: &Gateway) -> Option<String> {
         .then(|| text.to_owned())
 }
 
-fn greed(Gateway { node_status, state, settings, slots, .. }: &Gateway) -> Option<String> {
+fn greed(
+    Gateway { state, settings, slots, .. }: &Gateway,
+    node_status: &NodeStatus,
+) -> Option<String> {
     let (access, _) = state.access.get()?;
     let mut greed = Greed::among(&access);
     for (kind, shares) in slots.crowded() {

@@ -30,7 +30,7 @@ impl Api {
 impl Call {
     /// The header of a response at this revision.
     pub(super) fn header(&self, revision: u64) -> ResponseHeader {
-        let node_status = &self.gateway().node_status;
+        let node_status = &self.api.node_status;
         // The store's number changes with a restore, which makes clients drop their caches.
         let cluster_id = node_status.store_or_stand_in().0 | HIGH_BIT;
         let raft = node_status.raft();

@@ -68,7 +68,7 @@ impl Health {
 }
 
 fn passes(api: &Api, checks: &[Check]) -> Result<(), String> {
-    api.gateway.node_status.first_failure(checks).map_or(Ok(()), Err)
+    api.node_status.first_failure(checks).map_or(Ok(()), Err)
 }
 
 /// One line of `/livez` or `/readyz`.
@@ -115,14 +115,13 @@ impl Probe {
 }
 
 impl Subcheck {
-    async fn run(self, Api { gateway, .. }: &Api) -> Result<(), String> {
+    async fn run(self, Api { gateway, node_status, .. }: &Api) -> Result<(), String> {
         match self {
             Self::SerializableRead => gateway.revision().await.map(drop).map_err(|it| it.message),
             Self::LinearizableRead => gateway.catch_up().await.map(drop).map_err(|it| it.message),
             Self::NonLearner => {
                 let node = gateway.settings.id;
-                let learns =
-                    gateway.node_status.members().iter().any(|it| it.id == node && is_learner(it));
+                let learns = node_status.members().iter().any(|it| it.id == node && is_learner(it));
                 if learns { Err("not supported for learner".to_owned()) } else { Ok(()) }
             }
         }

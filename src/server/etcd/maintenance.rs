@@ -119,7 +119,7 @@ pub(super) async fn defragment(
     _: DefragmentRequest,
 ) -> Result<DefragmentResponse, Error> {
     call.client.may_operate("defragment").await?;
-    call.gateway().node_status.repack_now();
+    call.api.node_status.repack_now();
     Ok(DefragmentResponse::default())
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn add(
 /// The lowest id that the cluster has never used. As in etcd, a repeated removal then cannot hit
 /// a new member.
 fn free_id(call: &Call) -> NodeId {
-    let (_, members) = call.gateway().node_status.membership();
+    let (_, members) = call.api.node_status.membership();
     let mut id = NodeId(1);
     while members.member(id).is_some() || members.removed.contains(&id) {
         id.0 += 1;
@@ -84,7 +84,7 @@ pub(super) async fn update(
     let id = Api::node_id(request.id).ok_or(Error::MEMBER_NOT_FOUND)?;
     let peer = Some(unused_address(call, &request.peer_urls, Some(id)).await?);
     let is_waiting =
-        call.gateway().node_status.members().iter().any(|it| it.id == id && !is_announced(it));
+        call.api.node_status.members().iter().any(|it| it.id == id && !is_announced(it));
     let client = peer.clone().filter(|_| is_waiting);
     let members = change(call, id, Admin::MoveMember { id, peer, client }).await?;
     Ok(MemberUpdateResponse { header: Some(call.header(0)), members })
@@ -142,7 +142,7 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
         let scheme = if is_encrypted { "https" } else { "http" };
         vec![format!("{scheme}://{address}")]
     };
-    let node_status = &call.gateway().node_status;
+    let node_status = &call.api.node_status;
     let tls = node_status.tls.as_ref();
     // If both http and https are served, each client gets the scheme that it is using.
     let encrypts_clients =
@@ -185,7 +185,7 @@ async fn unused_address(
         is_announced(member) && member.client.eq_ignore_ascii_case(address)
             || Some(member.id) != owner && member.peer.eq_ignore_ascii_case(address)
     };
-    if call.gateway().node_status.members().iter().any(uses_it) {
+    if call.api.node_status.members().iter().any(uses_it) {
         return Err(Error::PEER_URLS_EXIST);
     }
     Ok(address.to_owned())

@@ -174,8 +174,7 @@ impl Method {
         match call.client.authenticate().await {
             Err(failure) if !(refuses_inside && failure.code == ErrorCode::Unauthenticated) => {
                 // Clients give a watch up after `no leader`, but reopen it after this error.
-                let is_early =
-                    self.grpc_path == WATCH_PATH && !api.gateway.node_status.shared.has_store();
+                let is_early = self.grpc_path == WATCH_PATH && !api.node_status.shared.has_store();
                 Err(if is_early { Error::NO_STORE } else { call.error(failure) })
             }
             Ok(()) | Err(_) => match call.client.charge_connection() {
@@ -188,7 +187,7 @@ impl Method {
     fn needs_no_check(&self, api: &Api, credentials: &Credentials) -> bool {
         let is_of_empty_node = || {
             self.describes_node
-                && !api.gateway.node_status.shared.has_store()
+                && !api.node_status.shared.has_store()
                 && credentials.caller().may_see_empty_node()
         };
         self.is_public
@@ -201,7 +200,7 @@ impl Method {
     /// allowed, as in etcd.
     fn would_wait_in_vain(&self, api: &Api) -> bool {
         let is_stuck = || supervisor::refusal().is_some();
-        let inability = || api.gateway.node_status.raft().inability;
+        let inability = || api.node_status.raft().inability;
         match self.handler {
             Handler::Unary(_) => {
                 self.waits && !self.is_open && (is_stuck() || inability().is_some())

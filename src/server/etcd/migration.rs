@@ -42,7 +42,7 @@ pub(super) async fn report(call: &Call, _: Empty) -> Result<CopyReport, Error> {
     let users = state.access().users();
     Ok(CopyReport {
         copy: rmp_serde::to_vec(&state.copy()).expect("writes into memory cannot fail").into(),
-        cluster: gateway.node_status.cluster().to_owned(),
+        cluster: call.api.node_status.cluster().to_owned(),
         cluster_id: call.header(summary.revision).cluster_id,
         revision: summary.revision,
         keys_hash: if is_copying { state.keys_hash(0)? } else { 0 },

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_actors::gateway::Gateway;
+use quorate_actors::lifecycle::Actors;
+use quorate_actors::node_status::NodeStatus;
 use quorate_actors::runtime::sockets::websocket::Arriving;
 use quorate_actors::settings::Settings;
 use quorate_sync::Mutex;
@@ -48,6 +50,7 @@ use encoding::Encoding;
 /// What the calls on one thread share.
 pub(crate) struct Api {
     gateway: Arc<Gateway>,
+    node_status: Arc<NodeStatus>,
     settings: Arc<Settings>,
     shared: Arc<Shared>,
     monitor: streams::Monitor,
@@ -68,9 +71,11 @@ pub(crate) struct Shared {
 }
 
 impl Api {
-    pub(crate) fn new(gateway: Arc<Gateway>, shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(actors: &Actors, shared: Arc<Shared>) -> Self {
+        let gateway = Arc::clone(&actors.gateway);
+        let node_status = Arc::clone(&actors.node_status);
         let settings = Arc::clone(&gateway.settings);
-        Self { gateway, settings, shared, monitor: streams::Monitor::default() }
+        Self { gateway, node_status, settings, shared, monitor: streams::Monitor::default() }
     }
 }
 

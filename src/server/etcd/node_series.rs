@@ -74,7 +74,7 @@ impl Api {
             known.get_or_create(&labels).set(1);
             if id != own {
                 active.get_or_create(&labels).set((!status.disconnected.contains(&id)).into());
-                peers.push((hex_id(id), self.gateway.node_status.peers.traffic.of(id)));
+                peers.push((hex_id(id), self.node_status.peers.traffic.of(id)));
             }
         }
         etcd.register("network_known_peers", "1 for each member", known);

@@ -18,7 +18,7 @@ const AS_ON_ETCD: (u32, Duration) = (10, Duration::from_secs(5));
 impl Api {
     /// Refuses a call at once if the store is on other nodes.
     pub(super) fn send_on_without_store(&self) -> Result<(), Error> {
-        let is_elsewhere = self.gateway.node_status.shared.store_presence().sends_clients_on();
+        let is_elsewhere = self.node_status.shared.store_presence().sends_clients_on();
         if is_elsewhere { Err(Error::NO_STORE) } else { Ok(()) }
     }
 
@@ -26,7 +26,7 @@ impl Api {
     pub(super) fn stream_patience(&self) -> Duration {
         let timeout = self.settings.raft.election_timeout;
         let usual = (timeout * AS_ON_ETCD.0).min(AS_ON_ETCD.1).max(timeout * ELECTION_TIMEOUTS);
-        usual + self.gateway.node_status.raft().write_delay * 2
+        usual + self.node_status.raft().write_delay * 2
     }
 
     /// Waits out a transfer of leadership. etcd's clients never retry a watch after `no leader`. A
@@ -34,7 +34,7 @@ impl Api {
     /// starting Quorate node lets a stream wait for a while, and then returns an error that the
     /// clients retry.
     pub(super) async fn require_leader(&self, is_stream: bool) -> Result<(), Error> {
-        let node_status = &self.gateway.node_status;
+        let node_status = &self.node_status;
         let timeout = self.settings.raft.election_timeout;
         let began = Instant::now();
         while node_status.raft().leader.is_none() {

@@ -21,7 +21,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let (state, download) = call.client.backup(false).await?;
     let header = Some(call.header(state.revision()));
     let version = call.api.minor_version();
-    let node_status = &call.gateway().node_status;
+    let node_status = &call.api.node_status;
     if file::locks_out_root(state.access()) {
         log::info!(
             "backup: Quorate can restore this snapshot, but etcd would ask for a login, and root \

@@ -2,6 +2,7 @@
 //! `quorate backup follow`.
 
 use std::io;
+use std::sync::Arc;
 
 use actix_web::http::header::CONTENT_TYPE;
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
@@ -43,7 +44,7 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         no_body(body.into_inner()).await?;
         let client = web.client(&Head::of(&request)).await?;
         let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
-        let node_status = &web.gateway.node_status;
+        let node_status = Arc::clone(&web.node_status);
         let revision = state.revision();
         let store = state.store();
         let state = match base_of {
@@ -54,9 +55,8 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let head = node_status.backup_head(&state, store);
         let writer = Writer::with_head(state, &head);
         let pieces = stream::try_unfold(
-            (writer, client, slot),
-            move |(mut writer, client, slot)| async move {
-                let node_status = &client.gateway.node_status;
+            (writer, node_status, client, slot),
+            move |(mut writer, node_status, client, slot)| async move {
                 let checked = match writer.before_its_end() {
                     Some(copy) => node_status.scrub.verify(copy.point_in_time()).await,
                     None => node_status.shared.require_trust(),
@@ -68,7 +68,7 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
                 if piece.is_none() {
                     node_status.note_backup(revision);
                 }
-                io::Result::Ok(piece.map(|piece| (piece, (writer, client, slot))))
+                io::Result::Ok(piece.map(|piece| (piece, (writer, node_status, client, slot))))
             },
         );
         Ok(HttpResponse::Ok()
@@ -114,7 +114,7 @@ async fn report(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         };
         let store = StoreId(needed(&params, "store")?);
         web.client(&Head::of(&request)).await?.note_archive(store, report).await?;
-        let members = web.gateway.node_status.membership().1.members;
+        let members = web.node_status.membership().1.members;
         Ok(HttpResponse::Ok().json(members.iter().map(|it| &it.client).collect::<Vec<_>>()))
     };
     respond(answer.await)

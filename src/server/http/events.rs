@@ -86,7 +86,7 @@ async fn time(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> 
     let answer = async {
         super::body::nothing(&request, body).await?;
         web.client(&Head::of(&request)).await?.may(&Op::Status).await?;
-        let node_status = &web.gateway.node_status;
+        let node_status = &web.node_status;
         node_status.leader().ok_or_else(|| node_status.not_leader())?;
         Ok(HttpResponse::Ok().json(node_status.cluster_time()))
     };

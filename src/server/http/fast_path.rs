@@ -50,7 +50,7 @@ impl FastPath {
 
     fn is_ordinary(&self, request: &Request) -> bool {
         let RequestHead { uri, headers, .. } = request.head();
-        let clients = || client_addresses(&self.web.gateway.node_status);
+        let clients = || client_addresses(&self.web.node_status);
         !headers.contains_key(ORIGIN)
             && request.surplus().is_none()
             && origin::refusal(uri, headers, &self.settings.web, false, clients).is_none()

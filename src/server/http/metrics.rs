@@ -11,6 +11,7 @@ use prometheus_client::registry::Registry;
 use quorate_actors::budget::Kind;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::monitoring::metrics::Format;
+use quorate_actors::node_status::NodeStatus;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Status};
 
 use super::body::nothing;
@@ -39,7 +40,7 @@ pub(super) async fn serve(
         }
         let status = without_store.unwrap_or_else(|| web.gateway.figures());
         let format = metrics_formats::negotiated(&request);
-        let text = text(&web.gateway, &status, &web.connections, &api, format);
+        let text = text(&web.gateway, &web.node_status, &status, &web.connections, &api, format);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, format.content_type())).body(text))
     };
     respond(answer.await)
@@ -48,12 +49,13 @@ pub(super) async fn serve(
 /// All metrics.
 pub(crate) fn text(
     gateway: &Gateway,
+    node_status: &NodeStatus,
     status: &Status,
     connections: &Connections,
     api: &Api,
     format: Format,
 ) -> String {
-    let Gateway { metrics, node_status, state, settings, .. } = gateway;
+    let Gateway { metrics, state, settings, .. } = gateway;
     let mut registry = Registry::default();
     register_limits(&mut registry, gateway, connections);
     if let Some(verifier) = &settings.jwt {

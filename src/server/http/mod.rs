@@ -8,6 +8,7 @@ use actix_http::RequestHead;
 use actix_web::{HttpRequest, HttpResponse, Resource, Route, Scope, web};
 use bytes::Bytes;
 use quorate_actors::gateway::Gateway;
+use quorate_actors::node_status::NodeStatus;
 use quorate_core::gateway::check_size;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::{Failure, SESSION_PATH};
@@ -58,6 +59,8 @@ pub(crate) use responses::{overloaded, respond, signpost};
 pub(crate) struct Web {
     /// The way to the actors.
     pub gateway: Arc<Gateway>,
+    /// What the parts of the node publish.
+    pub node_status: Arc<NodeStatus>,
     /// Collects the nodes' reports for the web UI.
     pub collector: Collector,
     /// The node's TCP connections.
@@ -121,7 +124,7 @@ fn at(path: &str, methods: &'static str) -> Resource {
 impl Web {
     /// The store that entity tags name.
     fn store(&self) -> StoreId {
-        self.gateway.node_status.store_or_stand_in()
+        self.node_status.store_or_stand_in()
     }
 
     /// Decodes the key of a request's path, which must not be empty or too long.

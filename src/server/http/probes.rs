@@ -34,7 +34,7 @@ pub(super) async fn healthz(
     body: web::Payload,
 ) -> HttpResponse {
     let asked = nothing(&request, body).await;
-    let answer = match web.gateway.node_status.first_failure(&[Check::Alive]) {
+    let answer = match web.node_status.first_failure(&[Check::Alive]) {
         None => HttpResponse::Ok().body("ok\n"),
         Some(why) => HttpResponse::ServiceUnavailable().body(format!("not alive: {why}\n")),
     };
@@ -75,7 +75,7 @@ async fn ready(
     more: &[Check],
 ) -> HttpResponse {
     let asked = nothing(request, body).await;
-    let answer = match web.gateway.node_status.first_failure(&[&Check::READY, more].concat()) {
+    let answer = match web.node_status.first_failure(&[&Check::READY, more].concat()) {
         None => HttpResponse::Ok().body("ready\n"),
         Some(why) => HttpResponse::ServiceUnavailable()
             .insert_header((RETRY_AFTER, "1"))

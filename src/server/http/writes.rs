@@ -245,7 +245,7 @@ impl Web {
     /// Catches up with the leader if this node does not know the store's number. After a restart,
     /// a node can pass a write on before it has applied the entry with that number.
     async fn learn_store(&self, client: &Client) -> Result<(), Failure> {
-        let node_status = &self.gateway.node_status;
+        let node_status = &self.node_status;
         if node_status.store().is_known() {
             return Ok(());
         }

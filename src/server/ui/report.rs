@@ -6,6 +6,7 @@ use quorate_actors::events::Event;
 use quorate_actors::events::timeline::Record;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
+use quorate_actors::node_status::NodeStatus;
 use quorate_actors::node_status::event_store_handle::Past;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::runtime::sockets::tls::first_end;
@@ -96,6 +97,8 @@ pub struct Report {
 pub struct Reporter {
     /// Gives access to the node's state.
     pub gateway: Arc<Gateway>,
+    /// What the parts of the node publish.
+    pub node_status: Arc<NodeStatus>,
     /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
     /// Builds the reports for peers, whose sockets are on Raft's thread.
@@ -119,9 +122,9 @@ impl Reporter {
             None => None,
         };
         let Past { events, timeline, backup_ms } =
-            self.gateway.node_status.event_store.recall(since, EVENTS, timeline_ms).await;
+            self.node_status.event_store.recall(since, EVENTS, timeline_ms).await;
         let status = self.gateway.figures();
-        let node_status = &self.gateway.node_status;
+        let node_status = &self.node_status;
         let metrics = &self.gateway.metrics;
         let used = (self.process)();
         let receiving = node_status.transfers.receiving.copy();

@@ -17,7 +17,7 @@ pub(in crate::etcd) async fn authenticate(
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Error> {
     call.client.begin_login();
-    let node_status = &call.gateway().node_status;
+    let node_status = &call.api.node_status;
     let failed_logins = &call.gateway().failed_logins;
     // Logins of users are not slowed down here, because `Hashing` limits them. A password change
     // causes many refused tokens, and logins must work right after that.

@@ -68,7 +68,7 @@ pub(crate) async fn serve(
     // before it tries again.
     let has_no_slot = data.get().is_some_and(Counted::is_reserved)
         || api.gateway.client_stats.meter(from).is_some_and(|meter| !meter.makes_room_for_grpc());
-    if !api.gateway.node_status.shutdown_stage.is_leaving() && !has_no_slot {
+    if !api.node_status.shutdown_stage.is_leaving() && !has_no_slot {
         open(Rc::clone(&api), Web { server, from, data }, socket).await;
     }
 }
@@ -79,7 +79,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
     let meter = api.gateway.client_stats.meter(from);
     meter.iter().for_each(|meter| meter.speaks(Way::EtcdGrpc));
     let account = meter.as_ref().map(|meter| Arc::clone(meter.account()));
-    let account = account.unwrap_or_else(|| Account::of(api.gateway.node_status.pool()));
+    let account = account.unwrap_or_else(|| Account::of(api.node_status.pool()));
     let client = Client {
         credentials: Credentials {
             certificate_name: data.get().and_then(|it: &PeerCertificate| common_name(&it.0)),
@@ -140,7 +140,7 @@ async fn run(
     let pings = connection.ping_pong().expect("the pings are taken only here");
     let max_wait = client.api.settings.queues.client_timeout;
     let mut liveness = KeepalivePings::new(pings, client.surplus.is_none().then_some(max_wait));
-    let shutdown_stage = &client.api.gateway.node_status.shutdown_stage;
+    let shutdown_stage = &client.api.node_status.shutdown_stage;
     let mut stop = pin!(shutdown_stage.leaving().fuse());
     let mut unanswered = pin!(shutdown_stage.leaving().then(|()| sleep(GOAWAY_TIME)).fuse());
     let mut is_overdue = false;

@@ -48,7 +48,7 @@ impl Watchers {
 
     /// Waits until the status differs from the one that was sent last.
     async fn change(&self, api: &Api, is_known: bool, sent: Option<i32>) -> Result<i32, Error> {
-        while !api.gateway.node_status.shutdown_stage.is_leaving() {
+        while !api.node_status.shutdown_stage.is_leaving() {
             let status = if is_known { self.status(api).await } else { SERVICE_UNKNOWN };
             if sent != Some(status) {
                 return Ok(status);

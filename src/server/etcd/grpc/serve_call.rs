@@ -108,7 +108,7 @@ pub(super) async fn exchange(
                 && may_send_on
                 && (!exchange.has_begun || method.is_one_step())
             {
-                let node_status = &client.api.gateway.node_status;
+                let node_status = &client.api.node_status;
                 let is_stream = matches!(method.handler, Handler::Stream(_));
                 let refusal = client.elsewhere.refusal(
                     error.clone(),

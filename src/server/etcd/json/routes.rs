@@ -29,9 +29,7 @@ async fn serve(request: HttpRequest, body: web::Payload, api: web::Data<Rc<Api>>
         return plain(StatusCode::NOT_FOUND, "Not Found\n");
     };
     // HTTP/1.1 has no `GOAWAY`, so a refusal sends its client to another node.
-    if api.gateway.node_status.shutdown_stage.is_leaving()
-        && request.version() != http::Version::HTTP_2
-    {
+    if api.node_status.shutdown_stage.is_leaving() && request.version() != http::Version::HTTP_2 {
         return overloaded("this node is stopping: nothing was done, use another node");
     }
     if websocket::is_requested(&request) {

@@ -32,7 +32,7 @@ impl FastPath {
             || request.method() != http::Method::POST
             || request.head().headers.contains_key(ORIGIN)
             || request.surplus().is_some()
-            || self.0.gateway.node_status.shutdown_stage.is_leaving()
+            || self.0.node_status.shutdown_stage.is_leaving()
         {
             return None;
         }

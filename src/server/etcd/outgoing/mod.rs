@@ -76,7 +76,7 @@ fn describe(
 impl Api {
     /// An encoded error, for a call that may have no client.
     pub(super) fn refusal(&self, encoded: Bytes) -> ChargedAnswer {
-        ChargedAnswer::encoded(&Account::of(self.gateway.node_status.pool()), encoded)
+        ChargedAnswer::encoded(&Account::of(self.node_status.pool()), encoded)
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
 
 async fn run(api: Rc<Api>) {
     let monitor = &api.monitor;
-    let node_status = &api.gateway.node_status;
+    let node_status = &api.node_status;
     let mut had_leader = Instant::now();
     while monitor.sender.receiver_count() > 0 {
         if node_status.is_kept_up() {

@@ -48,7 +48,7 @@ impl OpenStream {
         let slot = call.gateway().slots.take(kind, call.client.owner().holder);
         let slot = slot.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
         // Clients retry after `UNAVAILABLE`, which suits a shortage that is not their fault.
-        let is_tight = call.gateway().node_status.pool().is_tight();
+        let is_tight = call.api.node_status.pool().is_tight();
         let code = if is_tight { Code::Unavailable } else { Code::ResourceExhausted };
         call.client.may_hold_more().map_err(|failure| Error::new(code, failure.message))?;
         call.client.release_slot();
@@ -94,7 +94,7 @@ impl OpenStream {
     /// Clients give a watch up after `no leader`, so that error is returned only if no other node
     /// could serve the watch.
     fn cannot_serve(&self) -> Error {
-        let node_status = &self.call.gateway().node_status;
+        let node_status = &self.call.api.node_status;
         let text = match node_status.leader() {
             Some(_) => "quorate: this node cannot keep up with its leader",
             None if node_status.others_may_serve() => {

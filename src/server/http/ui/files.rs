@@ -52,7 +52,7 @@ impl File {
     fn response(&self, request: &HttpRequest, web: &Web) -> HttpResponse {
         let tag = self.tag.get_or_init(|| hex(&Sha256::digest(self.gzip)[..8]));
         let mut response = HttpResponse::Ok();
-        security_headers::add_headers(&mut response, request, &web.gateway.node_status);
+        security_headers::add_headers(&mut response, request, &web.node_status);
         response
             .insert_header((CONTENT_TYPE, self.content_type))
             .insert_header((CACHE_CONTROL, "no-cache"))

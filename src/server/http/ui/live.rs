@@ -76,13 +76,13 @@ async fn show(request: &HttpRequest, web: &Web, socket: &mut WebSocket) -> Resul
     let client = web.client_with_token(&Head::of(request), greeting.token.as_deref()).await?;
     client.may(&Op::Status).await?;
     let Some(mut feed) = PageUpdates::open(&web.collector) else {
-        drop(socket.sender.text(&refusal(&crowded(), &web.gateway.node_status.members())).await);
+        drop(socket.sender.text(&refusal(&crowded(), &web.node_status.members())).await);
         return Ok(());
     };
-    web.collector.await_first_reports(&web.gateway.node_status).await;
+    web.collector.await_first_reports(&web.node_status).await;
     loop {
         client.may(&Op::Status).await?;
-        let changes = feed.changes(&web.gateway.node_status).unwrap_or_else(|| json!({}));
+        let changes = feed.changes(&web.node_status).unwrap_or_else(|| json!({}));
         if socket.sender.text(&changes.to_string()).await.is_err() {
             return Ok(());
         }

@@ -37,7 +37,7 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
     let client = web.client(&Head::of(request)).await?;
     client.may(&Op::Status).await?;
     let mut feed = PageUpdates::open(&web.collector).ok_or_else(crowded)?;
-    let node_status = &web.gateway.node_status;
+    let node_status = &web.node_status;
     // Events arrive in small batches, so wait until no more come.
     let mut quiet = 0;
     for _ in 0..80 {
