@@ -3,7 +3,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use quorate_core::gateway::{RenewalCheck, Way, WriteRoute, is_lack_of_space_or_level};
+use quorate_core::gateway::{
+    RenewalCheck, Way, WriteRoute, check_renewal, is_lack_of_space_or_level, shown,
+};
 use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{
     Admin, ErrorCode, Failure, LeaseOp, Op, OpResult, Status, Success,
@@ -12,7 +14,7 @@ use quorate_state::kv::{Command, ReadOp, WriteOp};
 use tokio::time::timeout;
 
 use super::client::{Client, WriteId};
-use super::{Batch, status_of};
+use super::{Batch, status_of, unexpected};
 use crate::messages::reply::{Outcome, Reply};
 
 /// After this time without an answer, an HTTP request's outcome is reported as unknown.
@@ -80,15 +82,8 @@ impl Client {
     }
 
     /// The part of a read's result that the caller may see now.
-    pub(crate) fn shown(&self, mut success: Success) -> OpResult {
-        let caller = self.caller()?;
-        if let Success::Lease(lease) = &mut success {
-            caller.restrict(lease);
-        }
-        if let Success::Tokens(all) = &mut success {
-            all.tokens.retain(|token| caller.grant().is_some_and(|own| own.includes(&token.grant)));
-        }
-        Ok(success)
+    pub(crate) fn shown(&self, success: Success) -> OpResult {
+        Ok(shown(self.caller()?.rights()?, success))
     }
 
     /// Which check is required before this client renews a lease.
@@ -113,14 +108,8 @@ impl Client {
     async fn may_use_keys_of(&self, lease: u64) -> Result<(), Failure> {
         let found = self.confirm(ReadOp::Lease(lease, true)).await;
         let caller = self.caller()?;
-        if let Success::Lease(mut found) = found?
-            && !caller.restrict(&mut found)
-        {
-            let text = format!("lease {lease} has keys that your token does not cover");
-            return Err(Failure::new(ErrorCode::PermissionDenied, text));
-        }
-        let Some(token) = caller.token() else { return Ok(()) };
-        self.gateway.state.read().may_take_lease(token, lease)
+        let Success::Lease(found) = found? else { return Err(unexpected()) };
+        check_renewal(caller.token(), caller.rights()?, found, &self.gateway.state.read())
     }
 
     /// Refuses an etcd user that may not read every key of a lease, as etcd does. A caller with a

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::runtime::logging::is_unprintable;
 use bytes::Bytes;
-use quorate_core::gateway::{Admission, Way, WriteRoute};
+use quorate_core::gateway::{Admission, Way};
 use quorate_protocol::types::{Index, SessionId, TokenId};
 use quorate_protocol::wire::client::KeyRange;
 use quorate_protocol::wire::client::rights::Need;
@@ -121,7 +121,7 @@ impl Client {
 
     /// Whether the client's writes get to the leader.
     pub fn reaches_leader(&self) -> bool {
-        self.way().write_route() != WriteRoute::Direct || self.gateway.node_status.leads()
+        self.way().reaches_leader(|| self.gateway.node_status.leads())
     }
 
     /// Checks the token. Before refusing it, this node catches up, because the token may be newer

@@ -140,12 +140,10 @@ impl<'a> Batch<'a> {
         let admitted = self.client.admit(|admission| admission.read(op));
         self.count(matches!(op, ReadOp::Get(_)), || Activity::of_read(op));
         admitted?;
-        self.client.gateway.node_status.shared.require_state()?;
         let way = self.client.way();
         let node_status = &self.client.gateway.node_status;
-        Ok(node_status.shared.freshness(self.now(), node_status.first_start.is_closed(), |node| {
-            way.read_route(has_session, op.consistency(), op.max_age_ms(), node)
-        }))
+        let is_founding = node_status.first_start.is_closed();
+        node_status.shared.read_route(way, op, has_session, self.now(), is_founding)
     }
 
     /// Adds a read whose rights are checked, or that the node makes for itself.

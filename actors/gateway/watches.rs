@@ -125,13 +125,11 @@ impl Watches {
         self.gateway.local.state_machine.do_send(Watching { connection: self.connection, what });
     }
 
-    /// Counts events that were sent. They are reported only when they reach a quarter of the lag
-    /// limit, because a report costs as much as an event.
+    /// Counts events that were sent, and reports them if that is due.
     pub fn sent(&mut self, events: usize, bytes: usize) {
         self.events += events;
         self.bytes += bytes;
-        let bounds = &self.gateway.settings.queues.watches;
-        if self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4 {
+        if self.gateway.settings.queues.watches.is_report_due(self.events, self.bytes) {
             self.report();
         }
     }

@@ -45,12 +45,11 @@ impl TunnelActor {
     fn situation(&self, now: Moment, status: &Status) -> Situation {
         let node_status = &self.local.node_status;
         let has_store = node_status.store().is_known();
-        let is_fit = has_store && status.is_kept_up(now) && now >= self.suspended_until;
         Situation {
             node: status.id,
             leader: status.leader,
             distance: distance::to_leader(node_status, &status.membership, status.leader),
-            is_possible: is_fit && status.leader.is_some(),
+            is_possible: has_store && self.tunnels.may_relay(now, status.is_kept_up(now)),
             tunnel: self.tunnels.open().filter(|_| node_status.not_ready().is_none()),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::forward::{Finished, TIMEOUT};
+use quorate_core::forward::Finished;
 use quorate_core::tunnel::Tunnels;
 use quorate_core::wire::forward::{Answer, Request};
 use quorate_protocol::types::Moment;
@@ -43,8 +43,6 @@ pub(crate) struct TunnelActor {
     applicants: Vec<(Moment, Bind)>,
     /// The connections of the open tunnel, by number.
     bound: BTreeMap<u64, Bound>,
-    /// After a stuck tunnel or a snapshot, clients are redirected to the leader until this moment.
-    suspended_until: Moment,
     is_drain_due: bool,
     has_timer: bool,
 }
@@ -66,7 +64,6 @@ impl TunnelActor {
             salt: draw(),
             applicants: Vec::new(),
             bound: BTreeMap::new(),
-            suspended_until: Moment(0),
             is_drain_due: false,
             has_timer: false,
         }
@@ -100,14 +97,11 @@ impl TunnelActor {
 
     fn follow_leader(&mut self, now: Moment) {
         let write_delay = self.local.node_status.raft().write_delay;
-        if self.tunnels.is_stuck(now, write_delay) {
+        let receives_snapshot = self.local.node_status.transfers.receiving.copy().is_some();
+        if self.tunnels.review(now, write_delay, receives_snapshot) {
             log::warn!("forward: relayed requests take too long: redirecting their clients");
-            self.suspended_until = now + TIMEOUT;
         }
-        if self.local.node_status.transfers.receiving.copy().is_some() {
-            self.suspended_until = now + TIMEOUT;
-        }
-        let is_fit = now >= self.suspended_until && self.local.node_status.is_kept_up();
+        let is_fit = self.tunnels.may_relay(now, self.local.node_status.is_kept_up());
         let route = self.links.route(now, || false).filter(|it| is_fit && it.connection != LOCAL);
         let Some(ended) = self.tunnels.follow(route) else { return };
         // Closing the link makes the leader forget the connections that it carried.

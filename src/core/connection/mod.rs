@@ -103,8 +103,8 @@ impl<K> Connection<K> {
                 }
                 Phase::New | Phase::Greeting(_) | Phase::Open(_) | Phase::Closed => {
                     self.unanswered.remove();
-                    let result =
-                        result.and_then(|success| self.rights.shown(host, &rights, success));
+                    let restrict = |success| host.restrict(success);
+                    let result = result.and_then(|it| self.rights.shown(&rights, it, restrict));
                     self.answer(host, id, result);
                 }
             }

@@ -3,8 +3,6 @@
 
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
 
-use super::Host;
-
 /// What a connection may no longer show.
 #[derive(Default)]
 pub(super) struct RightsCheck {
@@ -34,12 +32,13 @@ impl RightsCheck {
     }
 
     /// The answer that the client may see. A write's rights were checked when it was executed.
-    /// `token` is the check of the token after the result has arrived.
+    /// `token` is the check of the token after the result has arrived, and `restrict` is
+    /// [`Host::restrict`](super::Host::restrict).
     pub(super) fn shown(
         &self,
-        host: &impl Host,
         token: &Result<(), Failure>,
         success: Success,
+        restrict: impl FnOnce(Success) -> OpResult,
     ) -> OpResult {
         match success {
             // It shows no key, and may answer a grant, which must not be reported as refused.
@@ -59,7 +58,7 @@ impl RightsCheck {
             | Success::Leases(_)
             | Success::Tokens(_)
             | Success::Resolved(_)
-            | Success::Status(_) => token.clone().and_then(|()| host.restrict(success)),
+            | Success::Status(_) => token.clone().and_then(|()| restrict(success)),
             Success::Put { .. }
             | Success::Append { .. }
             | Success::Delete { .. }
@@ -73,5 +72,21 @@ impl RightsCheck {
             | Success::Members(_)
             | Success::Watch { .. } => Ok(success),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::wire::client::Lease;
+
+    use super::*;
+
+    #[test]
+    fn a_token_that_is_revoked_meanwhile_learns_of_its_grant_but_not_of_a_leases_keys() {
+        let revoked = Failure::new(ErrorCode::Unauthenticated, "revoked");
+        let lease = |keys| Success::Lease(Lease { lease: 7, ttl_ms: 1, left_ms: None, keys });
+        let shown = |success| RightsCheck::default().shown(&Err(revoked.clone()), success, Ok);
+        assert_eq!(shown(lease(None)), Ok(lease(None)));
+        assert_eq!(shown(lease(Some(vec!["a".into()]))), Err(revoked.clone()));
     }
 }

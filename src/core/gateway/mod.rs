@@ -7,6 +7,7 @@
 //! | Is a write that may not enter it a retry? | its session, when [`DuplicateChecks`] says so |
 //! | How current must the rights be? | [`may_gain_rights`], [`Way::renewal_check`], [`Way::admin_route`] |
 //! | Where is a read answered? | [`Way::read_route`] |
+//! | What may the caller do with its result? | [`shown`], [`check_renewal`] |
 //! | How does a write reach the leader? | [`Way::write_route`] |
 //! | When does it go there, and when is a read answered? | [`Dispatcher`] |
 //!
@@ -22,6 +23,7 @@ mod admission;
 mod batching;
 mod dispatcher;
 mod duplicate_checks;
+mod results;
 mod routes;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -34,4 +36,5 @@ pub use admission::{
 pub use batching::{Batching, LONGEST_WAIT};
 pub use dispatcher::{Confirmer, Dispatched, Dispatcher, Round, Submission};
 pub use duplicate_checks::DuplicateChecks;
+pub use results::{check_renewal, shown};
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

@@ -118,6 +118,12 @@ impl Way {
         }
     }
 
+    /// Whether writes get to the leader from a node that `leads`, or does not.
+    #[must_use]
+    pub fn reaches_leader(self, leads: impl FnOnce() -> bool) -> bool {
+        self.write_route() != WriteRoute::Direct || leads()
+    }
+
     /// The route of an operator's command. Unless it is direct, the node must catch up and check the
     /// rights again first.
     #[must_use]

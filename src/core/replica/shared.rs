@@ -12,7 +12,7 @@ use crate::capacity::Capacities;
 use crate::corruption_check::CorruptionCheck;
 use crate::feature_levels::Levels;
 use crate::full_store::{Full, LeaseRoom};
-use crate::gateway::{Freshness, Upgrade};
+use crate::gateway::{Freshness, ReadRoute, Upgrade, Way};
 use crate::handshake::StoreNumber;
 use crate::member_names::Names;
 use crate::store_presence::{StoreBegins, StorePresence};
@@ -291,6 +291,24 @@ impl Shared {
     ) -> T {
         let confirmed = Moment(self.confirmed.load(Ordering::Acquire));
         ask(&Freshness { now, raft: &self.status(), is_founding, confirmed })
+    }
+
+    /// The route of a client's read that has been admitted; see [`Way::read_route`].
+    ///
+    /// # Errors
+    /// As [`Self::require_state`].
+    pub fn read_route(
+        &self,
+        way: Way,
+        op: &ReadOp,
+        has_session: bool,
+        now: Moment,
+        is_founding: bool,
+    ) -> Result<ReadRoute, Failure> {
+        self.require_state()?;
+        Ok(self.freshness(now, is_founding, |node| {
+            way.read_route(has_session, op.consistency(), op.max_age_ms(), node)
+        }))
     }
 
     /// Whether a watch may begin. It may not on a node without a store, which is about to get all

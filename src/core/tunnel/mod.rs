@@ -63,6 +63,8 @@ pub struct Tunnels<W> {
     /// When a request last finished, or the wait began.
     progress: Moment,
     finished: Vec<Finished<W>>,
+    /// After a stuck tunnel or a snapshot, clients are redirected to the leader until this moment.
+    suspended_until: Moment,
 }
 
 #[derive(Debug)]
@@ -85,6 +87,7 @@ impl<W> Default for Tunnels<W> {
             bytes: 0,
             progress: Moment(0),
             finished: Vec::new(),
+            suspended_until: Moment(0),
         }
     }
 }
@@ -100,6 +103,23 @@ impl<W> Tunnels<W> {
     #[must_use]
     pub fn route(&self) -> Option<Route> {
         self.route
+    }
+
+    /// Suspends relaying for a while if the tunnel is stuck, or the node receives a snapshot. Call
+    /// it before [`Self::follow`]. Returns whether the tunnel is stuck.
+    pub fn review(&mut self, now: Moment, write_delay: Duration, receives_snapshot: bool) -> bool {
+        let is_stuck = self.is_stuck(now, write_delay);
+        if is_stuck || receives_snapshot {
+            self.suspended_until = now + TIMEOUT;
+        }
+        is_stuck
+    }
+
+    /// Whether the node may have a tunnel. `is_kept_up` is
+    /// [`Status::is_kept_up`](quorate_raft::Status::is_kept_up).
+    #[must_use]
+    pub fn may_relay(&self, now: Moment, is_kept_up: bool) -> bool {
+        is_kept_up && now >= self.suspended_until
     }
 
     /// Updates the route to the leader, which must be another node. If that ends a tunnel, returns
@@ -195,8 +215,7 @@ impl<W> Tunnels<W> {
     /// Whether the tunnel should be given up, because nothing finishes or this node lags. A [write
     /// delay](quorate_raft::Status::write_delay) extends the limits, because writes would be just as
     /// slow at another node.
-    #[must_use]
-    pub fn is_stuck(&self, now: Moment, write_delay: Duration) -> bool {
+    fn is_stuck(&self, now: Moment, write_delay: Duration) -> bool {
         let extra = transfer_time(self.bytes) + write_delay * 2;
         let is_over = |since, limit| now.since(since) >= limit + extra;
         let oldest = [self.held.first().map(|it| it.0), self.awaited.first().map(|it| it.0)];

@@ -312,6 +312,8 @@ sometimes! {
     TokenRevoked,
     /// a client with a revoked token was refused
     RevokedTokenRefused,
+    /// a connection with watches ended because its rights had shrunk
+    ShrunkRightsEndedWatches,
     /// a request waited for room at its connection
     WaitedForRoom,
     /// a token limited to some keys was not allowed to revoke a lease

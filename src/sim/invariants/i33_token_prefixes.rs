@@ -19,9 +19,12 @@ use crate::token_workload::{ENDS_AT, TOKEN_ADMIN, whose};
 /// An open call of a client with a limited token.
 #[derive(Debug)]
 struct Call {
+    client: u64,
     op: Op,
     /// For a renewal: other owners' entries that the lease had when the call began.
     foreign: Vec<KeyValue>,
+    /// For a renewal: whether the lease has been another owner's empty one ever since.
+    is_reserved: bool,
 }
 
 /// Limited tokens stay limited.
@@ -30,6 +33,10 @@ pub(super) struct TokenPrefixes {
     /// Each client's grant, which is the same for all of its tokens.
     grants: BTreeMap<u64, Grant>,
     calls: BTreeMap<u64, Call>,
+}
+
+fn renews_reserved(known: &GlobalState, grant: &Grant, op: &Op) -> bool {
+    matches!(op, Op::Lease(LeaseOp::KeepAlive(it)) if known.oracle.is_reserved_against(grant, *it))
 }
 
 fn judge(
@@ -53,6 +60,9 @@ fn judge(
     let foreign = known.oracle.foreign_entries(grant, lease.lease);
     if call.foreign.iter().any(|entry| foreign.contains(entry)) {
         return Err("keeps another owner's key alive");
+    }
+    if call.is_reserved {
+        return Err("keeps another owner's empty lease alive");
     }
     Ok(())
 }
@@ -85,7 +95,15 @@ impl Invariant for TokenPrefixes {
                     }
                     _ => Vec::new(),
                 };
-                self.calls.insert(*call, Call { op: (*op).clone(), foreign });
+                let is_reserved = renews_reserved(known, grant, op);
+                let open = Call { client: *client, op: (*op).clone(), foreign, is_reserved };
+                self.calls.insert(*call, open);
+            }
+            Fact::Applied { .. } => {
+                for call in self.calls.values_mut().filter(|call| call.is_reserved) {
+                    let grant = self.grants.get(&call.client);
+                    call.is_reserved = grant.is_some_and(|it| renews_reserved(known, it, &call.op));
+                }
             }
             Fact::Completed { client, call, outcome } => {
                 if let Some(call) = self.calls.remove(call)

@@ -81,7 +81,7 @@ impl Oracle {
     }
 
     /// Whether a lease is empty, and reserved for a token with keys that the grant does not cover.
-    fn is_reserved_against(&self, grant: &Grant, lease: u64) -> bool {
+    pub(crate) fn is_reserved_against(&self, grant: &Grant, lease: u64) -> bool {
         let owner = self.leases.get(&lease).and_then(|it| self.tokens.get(&it.owner));
         owner.is_some_and(|owner| !owns_all_of(grant, &owner.grant))
             && self.data.values().all(|entry| entry.lease != lease)

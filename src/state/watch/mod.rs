@@ -93,6 +93,15 @@ pub struct Bounds {
     pub part_events: usize,
 }
 
+impl Bounds {
+    /// Whether a connection should report these sent events. It waits for a quarter of the lag
+    /// limit, because a report costs as much as an event.
+    #[must_use]
+    pub fn is_report_due(&self, events: usize, bytes: usize) -> bool {
+        events >= self.lag_events / 4 || bytes >= self.lag_bytes / 4
+    }
+}
+
 impl Default for Bounds {
     fn default() -> Self {
         Self {

@@ -15,6 +15,7 @@ use crate::world::clients::other_clusters::OtherClusters;
 use crate::world::cluster::Cluster;
 use crate::world::queue::Event;
 use crate::world::server::Conn;
+use crate::world::server::audit::Audit;
 
 /// How many immediate wake-ups in a row mean that a client is in a busy loop.
 const MOST_SPINS: u64 = 10_000;
@@ -125,7 +126,8 @@ impl Clients {
             connection: Some(Box::new(Connection::new(Moment(cluster.now)))),
             mailbox: VecDeque::new(),
             token: 0,
-            renewing: Vec::new(),
+            renewing: BTreeMap::new(),
+            audit: Audit::default(),
             mute: false,
             deaf: false,
             last_to_node: 0,

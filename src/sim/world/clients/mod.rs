@@ -8,8 +8,8 @@ use bytes::Bytes;
 use quorate_protocol::client::{Action, Config, Learning, Outcome, Resume, Session};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{
-    Decoded, ErrorCode, Get, KeyRange, LeaseOp, Limits, Op, Range, Relay, Requests, Resolved,
-    Success,
+    Consistency, Decoded, ErrorCode, Get, KeyRange, LeaseOp, Limits, Op, Range, Relay, Requests,
+    Resolved, Success,
 };
 
 use crate::bank;
@@ -27,7 +27,7 @@ use watchers::Watching;
 
 mod connections;
 pub(crate) mod other_clusters;
-mod watchers;
+pub(crate) mod watchers;
 mod workload;
 
 /// All clients of the native protocol.
@@ -276,7 +276,13 @@ impl Clients {
             Operation { client: id, invoked: now, ended: None, op: op.clone(), outcome: None };
         self.history.push(operation);
         let Some(client) = self.calling.get_mut(&id) else { return };
-        let token = client.session.submit(Moment(now), op.clone(), deadline);
+        let mut sent = op.clone();
+        if let Op::Get(Get { consistency, .. }) | Op::Range(Range { consistency, .. }) = &mut sent
+            && cluster.plan.knobs.lease_reads
+        {
+            *consistency = Consistency::Lease;
+        }
+        let token = client.session.submit(Moment(now), sent, deadline);
         client.open.insert(token, (call, op));
         client.deadlines.insert(token, deadline);
         self.pump(cluster, id);

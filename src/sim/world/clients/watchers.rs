@@ -17,7 +17,7 @@ use crate::world::clients::connections::Noticed;
 use crate::world::cluster::Cluster;
 
 /// The base of the watchers' ids, above those of the workload's clients.
-const WATCHERS: u64 = 2_000_000;
+pub(crate) const WATCHERS: u64 = 2_000_000;
 
 /// The name of the watchers' random stream. Changing it would change the run of every seed.
 const STREAM: &str = "observer";

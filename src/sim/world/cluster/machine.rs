@@ -486,7 +486,7 @@ pub(crate) fn fingerprint(state: &StateMachine) -> u64 {
     stamps.fold(state.hash() ^ history.fingerprint(), u64::wrapping_add)
 }
 
-fn bounds(plan: &Plan) -> Bounds {
+pub(crate) fn bounds(plan: &Plan) -> Bounds {
     let usual = Bounds::default();
     Bounds {
         lag_events: plan.upkeep.lag_events,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::capacity::Capacity;
+use quorate_core::gateway::ReadRoute;
 use quorate_protocol::types::{Entry, Index, NodeId, Payload};
 use quorate_protocol::wire::client::Get;
 use quorate_raft::Note;
@@ -185,7 +186,9 @@ impl Cluster {
     fn aim_read(&mut self, node: NodeId) {
         if self.machine(node).paused_until <= self.now {
             let question = self.aimed_question();
-            self.server().read(node, question);
+            let is_leased = self.plan.knobs.lease_reads;
+            let route = if is_leased { ReadRoute::Leased } else { ReadRoute::Confirmed };
+            self.server().read(node, route, question);
         }
     }
 

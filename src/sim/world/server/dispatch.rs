@@ -20,11 +20,8 @@ impl Server<'_> {
         self.dispatch(node);
     }
 
-    /// Submits a linearizable read.
-    pub(crate) fn read(&mut self, node: NodeId, read: ConnectionRead) {
+    pub(crate) fn read(&mut self, node: NodeId, route: ReadRoute, read: ConnectionRead) {
         let now = self.cluster.now;
-        let is_leased = self.cluster.plan.knobs.lease_reads;
-        let route = if is_leased { ReadRoute::Leased } else { ReadRoute::Confirmed };
         let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
         process.waits.begin(now, Request::Read(read.conn, read.id));
         let questions = vec![(route, Question::Read(read))];

@@ -4,17 +4,19 @@
 //! | File | Job |
 //! |---|---|
 //! | `host.rs` | what a connection asks of its node, and a node that lacks room |
-//! | `requests.rs` | tokens, admission and renewals |
+//! | `audit.rs` | checks that a connection keeps to its limits and its rights |
+//! | `requests.rs` | hands requests to the core's checks, and sends them on |
 //! | `dispatch.rs` | the dispatcher's effects, and the answers from the state |
 //! | `tunnels.rs`, `watches.rs` | the links to the leader; the delivery of events |
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use quorate_core::connection::{Connection, HelloAnswer};
 use quorate_core::replica::Outcome;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Requests};
+use quorate_state::watch::Notice;
 
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
@@ -23,6 +25,7 @@ use crate::world::cluster::Cluster;
 use crate::world::cluster::process::Reply;
 use crate::world::queue::Event;
 
+pub(crate) mod audit;
 mod dispatch;
 mod host;
 mod requests;
@@ -41,7 +44,9 @@ pub(crate) enum Message {
     Frame(Bytes),
     Answered(u64, OpResult),
     HelloAnswered(Result<HelloAnswer, Failure>),
-    WatchAnswered,
+    Noticed(Vec<(u64, Notice)>),
+    /// The connection's tunnel has ended.
+    Unbound,
     /// Time has passed, so there may be room.
     Tick,
 }
@@ -58,8 +63,9 @@ pub(crate) struct Conn {
     pub(crate) mailbox: VecDeque<Message>,
     /// The token that the client presented; 0 for none.
     pub(crate) token: u64,
-    /// The request ids of renewals that are waiting for a read of the lease's keys.
-    pub(crate) renewing: Vec<u64>,
+    /// The leases whose renewal waits for a read, by the request's id.
+    pub(crate) renewing: BTreeMap<u64, u64>,
+    pub(crate) audit: audit::Audit,
     /// Whether frames to the node are dropped.
     pub(crate) mute: bool,
     /// Whether frames to the client are dropped.
@@ -105,15 +111,20 @@ impl Server<'_> {
             let is_answer = !matches!(message, Message::Frame(_) | Message::Tick);
             match message {
                 Message::Frame(frame) => connection.add_frame(&frame, &limits),
-                Message::Answered(id, result) => connection.answered(host, [(id, result)]),
+                Message::Answered(id, result) => {
+                    host.finish(id);
+                    connection.answered(host, [(id, result)]);
+                }
                 Message::HelloAnswered(answer) => connection.greeted(host, answer),
-                Message::WatchAnswered => connection.watch_answered(),
+                Message::Noticed(notices) => host.send_notices(&mut connection, notices),
+                Message::Unbound => connection.end(1012, "the route has changed".to_owned()),
                 Message::Tick => {}
             }
             if is_answer && may_wait && (connection.has_frames() || connection.awaits_room()) {
                 self.cluster.queue.push(self.cluster.now, Event::Resume { conn });
             } else {
                 connection.take_requests(host);
+                host.rests(&connection);
             }
         }
         self.cluster.conns.entry(conn).and_modify(|known| known.connection = Some(connection));
@@ -130,7 +141,8 @@ impl Server<'_> {
     /// Wakes the connections of a node whose requests wait for room.
     pub(crate) fn look_for_room(&mut self, node: NodeId) {
         let waiting = self.cluster.conns.iter().filter(|(_, known)| {
-            known.node == node && known.connection.as_ref().is_some_and(|it| it.awaits_room())
+            let waits = |it: &Connection<()>| it.awaits_room() || it.has_frames();
+            known.node == node && known.connection.as_deref().is_some_and(waits)
         });
         for conn in waiting.map(|(conn, _)| *conn).collect::<Vec<u64>>() {
             self.resume(conn);

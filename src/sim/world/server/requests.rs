@@ -2,13 +2,13 @@
 //! the product's rules, and sends them to the dispatcher or through the tunnel.
 
 use bytes::BytesMut;
-use quorate_core::gateway::{Admission, RenewalCheck, Submission, Way};
+use quorate_core::gateway::{Admission, RenewalCheck, Submission, Way, check_renewal};
 use quorate_core::wire::forward;
 use quorate_core::write_order::WritePosition;
 use quorate_protocol::types::{NodeId, TokenId};
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{
-    ErrorCode, Failure, Grant, OpResult, Request, Role, Success, Token,
+    ErrorCode, Failure, Get, Grant, OpResult, Request, Role, Success, Token,
 };
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
@@ -48,11 +48,11 @@ impl Server<'_> {
     }
 
     /// Renews a lease, through the leader if the connection is relayed.
-    pub(crate) fn renew(&mut self, node: NodeId, lease: u64, question: ConnectionRead) {
-        if self.is_relayed(question.conn) {
-            let request = forward::Request::Renew(lease);
-            return self.pass_on(node, question.conn, Some(question.id), request);
+    pub(crate) fn renew(&mut self, node: NodeId, conn: u64, id: u64, lease: u64) {
+        if self.is_relayed(conn) {
+            return self.pass_on(node, conn, Some(id), forward::Request::Renew(lease));
         }
+        let question = ConnectionRead { conn, id, op: ReadOp::Lease(lease, false) };
         let renewals = vec![(lease, Question::Read(question))];
         self.submit(node, Submission { renewals, ..Submission::default() });
     }
@@ -94,10 +94,8 @@ impl Server<'_> {
         ask: impl FnOnce(&Admission<'_>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let way = self.way(conn);
-        let token = self.limited_token(conn);
-        let rights =
-            &Rights::Grant(token.map_or_else(|| Grant::of(Role::Admin), |it| it.grant.clone()));
-        let ends_at = token.map(|token| token.ends_at).filter(|end| *end != 0);
+        let rights = &self.rights(conn);
+        let ends_at = self.limited_token(conn).map(|token| token.ends_at).filter(|end| *end != 0);
         let limits = &self.cluster.limits();
         let shared = self.cluster.shared(node).expect("a node that takes a request runs");
         shared.with_upgrade(|upgrade| {
@@ -134,7 +132,7 @@ impl Server<'_> {
     }
 
     /// The token of a connection, in runs with limited tokens.
-    pub(crate) fn limited_token(&self, conn: u64) -> Option<&Token> {
+    fn limited_token(&self, conn: u64) -> Option<&Token> {
         let known =
             self.cluster.conns.get(&conn).filter(|_| self.cluster.plan.workload.limited_tokens)?;
         let access = self.cluster.machine(known.node).process.as_ref()?.state.access();
@@ -144,37 +142,63 @@ impl Server<'_> {
             .map(|(_, known)| &known.token)
     }
 
-    /// Renews a lease. If the token is limited to some keys, the lease's keys are read and checked
-    /// first. A follower does this read for every token, to learn whether the token was revoked.
+    pub(super) fn rights(&self, conn: u64) -> Rights {
+        let grant = self.limited_token(conn).map(|token| token.grant.clone());
+        Rights::Grant(grant.unwrap_or_else(|| Grant::of(Role::Admin)))
+    }
+
+    fn token(&self, conn: u64) -> Option<TokenId> {
+        TokenId::new(self.cluster.conns.get(&conn)?.token)
+    }
+
+    /// Admits a connection's read, and sends it along its route.
+    pub(super) fn route_read(
+        &mut self,
+        node: NodeId,
+        mut read: ConnectionRead,
+        has_session: bool,
+    ) -> Result<(), Failure> {
+        self.admit(read.conn, node, |admission| admission.read(&read.op))?;
+        read.op.confine(&self.rights(read.conn));
+        let way = self.way(read.conn);
+        let now = self.cluster.machine(node).clock.at(self.cluster.now);
+        let shared = self.cluster.shared(node).expect("a node that takes a request runs");
+        let route = shared.read_route(way, &read.op, has_session, now, false)?;
+        self.read(node, route, read);
+        Ok(())
+    }
+
+    /// Renews a lease, after the read that the check of its caller needs.
     pub(crate) fn renew_if_own(&mut self, node: NodeId, conn: u64, id: u64, lease: u64) {
-        let is_limited = self.limited_token(conn).is_some_and(|it| !it.grant.is_for_all_keys());
-        let has_token = self.cluster.conns.get(&conn).is_some_and(|known| known.token != 0);
-        let reads_first =
-            self.way(conn).renewal_check(has_token, is_limited) != RenewalCheck::Nothing;
-        let question = ConnectionRead { conn, id, op: ReadOp::Lease(lease, reads_first) };
-        if !reads_first {
-            return self.renew(node, lease, question);
+        let way = self.way(conn);
+        let is_limited = !self.rights(conn).is_for_all_keys();
+        let op = match way.renewal_check(self.token(conn).is_some(), is_limited) {
+            RenewalCheck::Nothing => return self.renew(node, conn, id, lease),
+            RenewalCheck::Token => ReadOp::Get(Get::default()),
+            RenewalCheck::Keys => ReadOp::Lease(lease, true),
+        };
+        if let Some(known) = self.cluster.conns.get_mut(&conn) {
+            known.renewing.insert(id, lease);
         }
-        self.cluster.conns.entry(conn).and_modify(|known| known.renewing.push(id));
-        self.read(node, question);
+        self.read(node, way.catch_up_route(), ConnectionRead { conn, id, op });
     }
 
     /// Answers a read, or continues the renewal that needed it.
-    pub(super) fn finish_read(&mut self, node: NodeId, conn: u64, id: u64, mut result: OpResult) {
-        if let Ok(Success::Lease(lease)) = &mut result
-            && lease.keys.is_some()
-            && self.cluster.conns.get(&conn).is_some_and(|known| known.renewing.contains(&id))
-        {
-            if self.is_revoked(conn) {
-                result = Err(unknown_token());
-            } else if self.limited_token(conn).is_none_or(|token| token.grant.restrict(lease)) {
-                let op = ReadOp::Lease(lease.lease, false);
-                return self.renew(node, lease.lease, ConnectionRead { conn, id, op });
-            } else {
-                result = Err(Failure::new(ErrorCode::PermissionDenied, "it has others' keys"));
+    pub(super) fn finish_read(&mut self, node: NodeId, conn: u64, id: u64, result: OpResult) {
+        let renewing = self.cluster.conns.get_mut(&conn).and_then(|it| it.renewing.remove(&id));
+        let Some(lease) = renewing else { return self.answer(conn, id, result) };
+        let Some(process) = &self.cluster.machine(node).process else { return };
+        let checked = match result {
+            _ if self.is_revoked(conn) => Err(unknown_token()),
+            Ok(Success::Lease(found)) => {
+                check_renewal(self.token(conn), &self.rights(conn), found, &process.state)
             }
+            caught_up => caught_up.map(drop),
+        };
+        match checked {
+            Ok(()) => self.renew(node, conn, id, lease),
+            Err(failure) => self.answer(conn, id, Err(failure)),
         }
-        self.answer(conn, id, result);
     }
 
     /// Whether a connection's node has applied the revocation of its token.

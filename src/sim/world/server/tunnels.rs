@@ -8,20 +8,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::connection::HelloAnswer;
-use quorate_core::forward::{Finished, Forwarded, Route, TIMEOUT, recall_missed};
+use quorate_core::forward::{Finished, Forwarded, Route, recall_missed};
 use quorate_core::replica::Outcome;
 use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
 use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request, shorten};
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Term};
 use quorate_protocol::wire::client::{OpResult, Relay, Success};
 use quorate_raft::Input;
-use quorate_state::kv::ReadOp;
 
 use super::{Message, Server};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::cluster::audit::unanswered_requests::Request::Relayed;
-use crate::world::cluster::process::{ConnectionRead, salt};
+use crate::world::cluster::process::salt;
 use crate::world::queue::{Event, Hop};
 
 /// The round trip that is reported to the nodes, in runs where they are far apart.
@@ -34,7 +33,6 @@ pub(crate) struct Relays {
     tunnels: Tunnels<Option<(u64, u64)>>,
     forwarded: Forwarded<u64>,
     guests: BTreeMap<u64, Guest>,
-    suspended_until: Moment,
     next_signs: Moment,
 }
 
@@ -149,12 +147,8 @@ impl Server<'_> {
         let now = Moment(self.cluster.now);
         let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
         let relays = &mut process.relays;
-        if relays.tunnels.is_stuck(now, process.status.write_delay)
-            || process.incoming.is_some()
-            || process.installs
-        {
-            relays.suspended_until = now + TIMEOUT;
-        }
+        let receives_snapshot = process.incoming.is_some() || process.installs;
+        relays.tunnels.review(now, process.status.write_delay, receives_snapshot);
         let current = relays.tunnels.route();
         let route = self.route_to_leader(node, current);
         let Some(relays) = self.relays(node) else { return };
@@ -169,8 +163,11 @@ impl Server<'_> {
             self.cluster.observer.sometimes(Sometimes::TunnelEnded);
         }
         self.answer_relayed(node);
-        // Requests may still arrive before the connection closes. The tunnel must refuse them.
+        // Half of the connections learn of it too late. The tunnel must refuse their next requests.
         for conn in bound {
+            if conn % 2 == 0 {
+                self.deliver(conn, Message::Unbound);
+            }
             let at = self.cluster.now + self.cluster.latency(conn);
             let last = self.cluster.conns.get(&conn).map_or(0, |known| known.last_to_client);
             self.cluster.queue.push(at.max(last), Event::Lost { conn });
@@ -178,12 +175,11 @@ impl Server<'_> {
     }
 
     fn can_relay(&self, node: NodeId) -> bool {
-        self.cluster.is_kept_up(node)
-            && self.cluster.machine(node).process.as_ref().is_some_and(|process| {
-                Moment(self.cluster.now) >= process.relays.suspended_until
-                    && process.state.store().is_known()
-                    && process.status.leader.is_some()
-            })
+        let is_kept_up = self.cluster.is_kept_up(node);
+        self.cluster.machine(node).process.as_ref().is_some_and(|process| {
+            process.state.store().is_known()
+                && process.relays.tunnels.may_relay(Moment(self.cluster.now), is_kept_up)
+        })
     }
 
     fn route_to_leader(&mut self, node: NodeId, current: Option<Route>) -> Option<Route> {
@@ -433,13 +429,7 @@ impl Server<'_> {
             Request::Ordered { place, command, .. } => {
                 self.cluster.propose_encoded(node, command, Some((conn, id)), place);
             }
-            Request::Renew(lease) => {
-                self.renew(
-                    node,
-                    lease,
-                    ConnectionRead { conn, id, op: ReadOp::Lease(lease, false) },
-                );
-            }
+            Request::Renew(lease) => self.renew(node, conn, id, lease),
             other => unreachable!("simulated connections do not relay {other:?}"),
         }
     }

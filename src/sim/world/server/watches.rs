@@ -3,6 +3,7 @@
 
 use bytes::BytesMut;
 use quorate_core::applied_watermark::below_watermark;
+use quorate_core::connection::Connection;
 use quorate_core::replica::Shared;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
@@ -10,10 +11,12 @@ use quorate_protocol::wire::client::{
 };
 use quorate_state::watch::{Notice, Notices};
 
+use super::host::Host;
 use super::{Message, Server};
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::watch_slices::{catch_up, has_time};
+use crate::world::cluster::machine::bounds;
 use crate::world::queue::Event;
 
 impl Server<'_> {
@@ -121,57 +124,23 @@ impl Server<'_> {
             if !self.cluster.conns.contains_key(&conn) {
                 continue;
             }
-            let mut frame = BytesMut::new();
-            let store = self.cluster.store_of(node);
-            let (mut events, mut bytes) = self.cluster.unreported.remove(&conn).unwrap_or_default();
-            let mut asked = None;
-            let mut answers = 0;
-            for (id, notice) in notices {
-                self.cluster.observer.tell(
-                    self.cluster.now,
-                    &Fact::Noticed { node, connection: conn, id, notice: &notice },
-                );
-                match notice {
-                    Notice::Stream(_) => {}
-                    Notice::Report => {
-                        self.cluster.observer.sometimes(Sometimes::ReportAsked);
-                        asked = Some((std::mem::take(&mut events), std::mem::take(&mut bytes)));
-                    }
-                    Notice::Answer(result) => {
-                        if result.as_ref().is_err_and(|it| it.code == ErrorCode::Compacted) {
-                            self.cluster.compacted_on.insert(conn);
-                        }
-                        encode_watch_answer(&mut frame, id, &result, store);
-                        answers += 1;
-                    }
-                    Notice::End(failure) => encode_answer(&mut frame, id, &Err(failure)),
-                    Notice::Event(event) => {
-                        encode_reply(&mut frame, id, &event);
-                        events += 1;
-                        bytes += event.len();
-                    }
-                }
+            for (id, notice) in &notices {
+                let noticed = Fact::Noticed { node, connection: conn, id: *id, notice };
+                self.cluster.observer.tell(self.cluster.now, &noticed);
             }
-            if !frame.is_empty() {
-                self.send_down(conn, frame.freeze());
-            }
-            self.report_sent(conn, asked, (events, bytes));
-            (0..answers).for_each(|_| self.deliver(conn, Message::WatchAnswered));
+            self.deliver(conn, Message::Noticed(notices));
         }
     }
 
     /// Reports as sent the events that preceded a report request, and perhaps the `later` ones. In runs
-    /// with small limits, a connection otherwise reports only when a quarter of its queue is used.
+    /// without small limits, it reports all events at once.
     fn report_sent(&mut self, conn: u64, asked: Option<(usize, usize)>, later: (usize, usize)) {
         let Some(at) = self.cluster.conns.get(&conn).map(|known| known.last_to_client) else {
             return;
         };
-        let most = if self.cluster.plan.storage.is_some() {
-            self.cluster.plan.upkeep.lag_events / 4
-        } else {
-            0
-        };
-        let is_due = later.0 > most;
+        let plan = &self.cluster.plan;
+        let is_due =
+            later.0 > 0 && (plan.storage.is_none() || bounds(plan).is_report_due(later.0, later.1));
         if !is_due {
             self.cluster.unreported.insert(conn, later);
         }
@@ -209,5 +178,51 @@ impl Server<'_> {
         {
             process.publisher.end(conn);
         }
+    }
+}
+
+impl Host<'_> {
+    /// Sends what the watches have for a connection, as far as that allows it.
+    pub(super) fn send_notices(
+        &mut self,
+        connection: &mut Connection<()>,
+        notices: Vec<(u64, Notice)>,
+    ) {
+        let conn = self.conn;
+        let may_send_events = connection.may_send_events(self);
+        let mut frame = BytesMut::new();
+        let store = self.server.cluster.store_of(self.node);
+        let unreported = self.server.cluster.unreported.remove(&conn);
+        let (mut events, mut bytes) = unreported.unwrap_or_default();
+        let mut asked = None;
+        for (id, notice) in notices {
+            match notice {
+                Notice::Report => {
+                    self.server.cluster.observer.sometimes(Sometimes::ReportAsked);
+                    asked = Some((std::mem::take(&mut events), std::mem::take(&mut bytes)));
+                }
+                Notice::Answer(result) => {
+                    if result.as_ref().is_err_and(|it| it.code == ErrorCode::Compacted) {
+                        self.server.cluster.compacted_on.insert(conn);
+                    }
+                    encode_watch_answer(&mut frame, id, &result, store);
+                    self.finish(id);
+                    self.audit(|audit, now| audit.answered(now, id, &result, true));
+                    connection.watch_answered();
+                }
+                Notice::End(failure) => encode_answer(&mut frame, id, &Err(failure)),
+                Notice::Event(event) if may_send_events => {
+                    self.audit(|audit, now| audit.sends_event(now));
+                    encode_reply(&mut frame, id, &event);
+                    events += 1;
+                    bytes += event.len();
+                }
+                Notice::Event(_) | Notice::Stream(_) => {}
+            }
+        }
+        if !frame.is_empty() {
+            self.server.send_down(conn, frame.freeze());
+        }
+        self.server.report_sent(conn, asked, (events, bytes));
     }
 }

@@ -8,6 +8,7 @@
 //! | `checkpoint_schedule.rs` | I53 |
 //! | `read_back.rs` | I54 |
 //! | `../damage.rs` | I56 |
+//! | `../../server/audit.rs` | I57 |
 
 pub(super) mod checkpoint_schedule;
 mod read_back;
@@ -16,7 +17,7 @@ pub(super) mod steady_state;
 pub(crate) mod unanswered_requests;
 
 /// The id and the sentence of each claim that is checked inside the processes.
-pub const AUDITS: [(&str, &str); 5] = [
+pub const AUDITS: [(&str, &str); 6] = [
     (
         "I51",
         "in a healthy cluster, a request needs no retry, and waits only for links, disks, \
@@ -30,5 +31,10 @@ pub const AUDITS: [(&str, &str); 5] = [
         "a bit that flips in a value or in a change of the history reaches no checkpoint or \
          snapshot, and a running node repairs such a state or a damaged checkpoint by itself, even \
          in a cluster of one",
+    ),
+    (
+        "I57",
+        "a connection starts a request only within its window and its room, and does so when it \
+         has both; it answers each one that has started before it closes",
     ),
 ];
