@@ -28,6 +28,7 @@ use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
 use quorate_net::Stream;
 
 use crate::accept::hangup::Observed;
+use crate::accept::one_request::{Gate, Turn};
 use crate::accept::request_heads::RewrittenHeads;
 use crate::accept::tls_detection::TlsDetector;
 use crate::accept::{Connections, upgrades};
@@ -115,6 +116,7 @@ fn listen(
             connections: connections.clone(),
             client_stats: address.is_for_clients().then(|| web.gateway.client_stats.clone()),
             is_open: parts.settings.web.exposure.is_open,
+            max_idle: max_idle(address),
             http2: None,
             stops: stops.clone(),
         };
@@ -164,6 +166,7 @@ struct Entrance {
     client_stats: Option<ClientStats>,
     /// Whether other machines are treated like this one.
     is_open: bool,
+    max_idle: Duration,
     /// Present if the listener serves HTTP/2.
     http2: Option<(Rc<Api>, WebServer)>,
     stops: GracefulShutdownSignal,
@@ -189,12 +192,13 @@ impl Entrance {
         data.insert(origin(&stream, self.is_open));
         let meter =
             self.client_stats.zip(from).map(|(client_stats, from)| client_stats.accept(from));
-        let socket = Observed::new(stream, data, meter);
+        let socket = Observed::new(stream, data, meter.clone());
         let socket = match self.http2 {
             Some((api, web)) => serve_http2(api, web, socket, from, &self.stops).await?,
             None => Some(socket),
         };
-        Ok(socket.map(|socket| (RewrittenHeads::new(socket), actix_http::Protocol::Http1, from)))
+        let heads = |socket| RewrittenHeads::new(socket).behind(Gate::new(meter, self.max_idle));
+        Ok(socket.map(heads).map(|heads| (heads, actix_http::Protocol::Http1, from)))
     }
 }
 
@@ -207,6 +211,10 @@ fn origin(stream: &Stream, is_open: bool) -> Origin {
         (Ok(from), Ok(to)) => Origin::of_addresses(from.ip(), to.ip()),
         _ => Origin::Stranger,
     }
+}
+
+fn max_idle(address: Address) -> Duration {
+    if address.is_for_clients() { IDLE } else { REQUEST }
 }
 
 fn http<A: Routing>(
@@ -226,18 +234,25 @@ fn http<A: Routing>(
             })
         })
     });
+    let app = apply_fn_factory(app, |request: Request, app: &A::Service| {
+        let turn = Turn::of(&request);
+        Service::call(app, request).map_ok(|response| turn.until_sent(response))
+    });
     HttpService::build()
         .graceful_shutdown_signal(move || {
             let stops = stops.clone();
             async move { stops.notified().await }
         })
-        .keep_alive(if address.is_for_clients() { IDLE } else { REQUEST })
+        .keep_alive(max_idle(address))
         .client_request_timeout(REQUEST)
         .client_disconnect_timeout(DISCONNECT)
         .h1_allow_half_closed(true)
         .local_addr(local)
         .on_connect_ext(|heads: &RewrittenHeads<Observed>, kept| {
             kept.extend(heads.socket.take_request_data());
+            if let Some(gate) = &heads.gate {
+                kept.insert(Rc::clone(gate));
+            }
         })
         .upgrade(upgrade)
         .finish(map_config(app, |()| AppConfig::default()))

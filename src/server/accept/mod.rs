@@ -26,6 +26,7 @@ use socket2::SockRef;
 
 pub(crate) mod hangup;
 mod input_throttle;
+pub(crate) mod one_request;
 pub(crate) mod request_heads;
 pub(crate) mod tls_detection;
 pub(crate) mod unread_bodies;

@@ -86,7 +86,13 @@ pub(crate) fn accept(
 }
 
 /// Serves the request, and then its connection to the end.
-pub(crate) async fn serve(routes: WebServer, mut request: Request, framed: Framed<Socket, Codec>) {
+pub(crate) async fn serve(
+    routes: WebServer,
+    mut request: Request,
+    mut framed: Framed<Socket, Codec>,
+) {
+    // No request follows. The charge for this one lasts for as long as a handler keeps it.
+    framed.io_mut().gate = None;
     request.extensions_mut().insert(Taken);
     if request.method() != Method::GET {
         // The web server has not read the body, which must not pass for an empty one.

@@ -15,6 +15,8 @@ use quorate_harness::grpc::{entry, framed};
 use quorate_harness::heap::Heap;
 use quorate_harness::heavy;
 use quorate_harness::raw::http;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::*;
 
@@ -123,6 +125,34 @@ async fn unread_renewals_count_until_they_are_read() {
     assert_charged(&cluster, 1, before, 16);
     drop(unread);
     wait_for("free memory", TIMEOUT, async || (requests() < MIB).then_some(())).await;
+}
+
+#[tokio::test]
+async fn pipelined_requests_are_charged_or_are_not_read() {
+    let (cluster, _) = started(setup(256).count_heap()).await;
+    let get = |path: &str, padding: usize| {
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nX: {}\r\n\r\n", "a".repeat(padding))
+    };
+    let mut sockets = Vec::new();
+    let before = reset_heap(&cluster, 1);
+    for (padding, count) in [(60_000, 20), (1, 2_000)].repeat(16) {
+        // The answer to this request never ends.
+        let watch = r#"{"create_request":{"key":"YQ=="}}"#;
+        let head = get("/v3/watch", 60_000).replace("GET", "POST");
+        let head = head.replace("X: ", &format!("Content-Length: {}\r\nX: ", watch.len()));
+        let input = [head, watch.to_owned(), get("/healthz", padding).repeat(count)].concat();
+        let mut socket = TcpStream::connect(cluster.endpoint(1)).await.unwrap();
+        drop(
+            tokio::time::timeout(Duration::from_millis(100), socket.write_all(input.as_bytes()))
+                .await,
+        );
+        let mut status = [0; 12];
+        socket.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+        sockets.push(socket);
+    }
+    assert_charged(&cluster, 1, before, 4);
+    assert!(bytes(&account(&cluster), "requests") > 32 * 60_000);
 }
 
 /// Writes this many keys of 4,000 bytes.

@@ -4,6 +4,9 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use quorate_harness::grpc::{Grpc, RANGE, WATCH, framed};
+use tokio::time::timeout;
+
 use super::*;
 
 /// Sends `start`, and then a byte each second, until the node's answers contain `expected`.
@@ -42,4 +45,25 @@ async fn a_head_or_a_body_that_trickles_is_ended() {
             scope.spawn(move || trickle(address, &body(request), "less than 1 KiB"));
         }
     });
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_grpc_message_that_trickles_is_ended() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    let trickle = async |method| {
+        // Any stream's progress counts for the whole connection, so each call has its own.
+        let node = Grpc::at(cluster.endpoint(1)).await;
+        let mut call = node.open(method).sending(framed(&[0; 999])[..6].to_vec(), false);
+        for _ in 0..60 {
+            if let Ok(ended) = timeout(Duration::from_secs(1), call.message()).await {
+                let (code, text) = ended.unwrap_err();
+                return assert!(code == 4 && text.contains("less than 1 KiB"), "{code} {text}");
+            }
+            call = call.offering(vec![0].into());
+        }
+        panic!("still open: {method}");
+    };
+    tokio::join!(trickle(RANGE), trickle(WATCH));
 }

@@ -18,12 +18,15 @@
 //! follows only a body with one `Content-Length`, or in chunks. After any other, and after a
 //! websocket's handshake, the connection's input stays as it is.
 //!
-//! The server cannot time a head that it has not seen. So one that is late is passed on as it is,
-//! and the server's own limit then ends it.
+//! The server cannot time a head that it has not seen. So one that is late or too long is passed on
+//! as it is, with nothing after it, and the server's own limits then end it.
+//!
+//! Only this layer knows where a request begins, so it also holds requests back for `one_request`.
 
 use std::io::{Result, Write};
 use std::mem::MaybeUninit;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use actix_http::header::list_elements;
@@ -32,6 +35,7 @@ use httparse::{Header, Request, Status};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
+use super::one_request::Gate;
 use crate::browsers::origin::NO_HOST;
 use crate::listen::REQUEST;
 use chunks::Place;
@@ -41,6 +45,8 @@ mod chunks;
 /// The web server refuses a head with more headers, or one that is still incomplete at this size.
 const HEADERS: usize = 96;
 const HEAD_BYTES: usize = 128 << 10;
+/// How much is read beyond a request that has no answer yet. Only a read shows that a client has left.
+const AHEAD_BYTES: usize = 16 << 10;
 /// As a number of bytes: all that the connection will ever receive.
 const THE_REST: u64 = u64::MAX;
 
@@ -57,12 +63,18 @@ pub struct RewrittenHeads<S> {
     place: Option<Place>,
     /// Runs from the first wait for the rest of a head.
     timer: Option<Pin<Box<Sleep>>>,
+    /// Whether a head was late or too long. All further input is discarded.
+    has_given_up: bool,
+    /// Absent once the web server has handed the connection over.
+    pub(crate) gate: Option<Rc<Gate>>,
 }
 
 /// What to do with the input that follows the cleared bytes.
 enum Verdict {
     /// Wait for the rest of the head.
     Incomplete,
+    /// The head has no end within the server's limit.
+    TooLong,
     /// Pass on this many bytes, which end at this place.
     Unchanged(u64, Option<Place>),
     /// Replace the first `length` bytes, and then pass on the body.
@@ -72,15 +84,36 @@ enum Verdict {
 impl<S> RewrittenHeads<S> {
     /// Wraps a socket whose input begins with a request.
     pub fn new(socket: S) -> Self {
-        let (rewritten, held) = Default::default();
-        Self { socket, rewritten, held, cleared: 0, place: None, timer: None }
+        let (rewritten, held, place, timer, gate) = Default::default();
+        Self { socket, rewritten, held, cleared: 0, place, timer, has_given_up: false, gate }
+    }
+
+    /// Passes each request on only when the gate is open.
+    pub(crate) fn behind(self, gate: Rc<Gate>) -> Self {
+        Self { gate: Some(gate), ..self }
+    }
+
+    /// The gate, if a head comes next and must wait for it.
+    fn closed_gate(&self) -> Option<&Gate> {
+        let is_at_head = self.cleared == 0 && self.place.is_none() && self.rewritten.is_empty();
+        self.gate.as_deref().filter(|gate| is_at_head && !gate.is_open())
+    }
+
+    /// Clears this many bytes, which end at this place.
+    fn clear(&mut self, (bytes, place): (u64, Option<Place>)) {
+        if let (None, Some(gate)) = (self.place, &self.gate) {
+            gate.close();
+        }
+        (self.cleared, self.place) = (bytes, place);
+    }
+
+    fn give_up(&mut self) {
+        self.clear((self.held.len() as u64, None));
+        self.has_given_up = true;
     }
 
     /// Completes when an incomplete head has been held for too long.
     fn poll_late(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        if self.held.is_empty() {
-            return Poll::Pending;
-        }
         self.timer.get_or_insert_with(|| Box::pin(sleep(REQUEST))).as_mut().poll(context)
     }
 
@@ -95,9 +128,10 @@ impl<S> RewrittenHeads<S> {
     fn unchanged(&mut self, input: &[u8]) -> usize {
         let mut count = self.take_cleared(input.len());
         while count < input.len()
+            && self.closed_gate().is_none()
             && let Verdict::Unchanged(bytes, place) = judge(self.place, &input[count..])
         {
-            (self.cleared, self.place) = (bytes, place);
+            self.clear((bytes, place));
             count += self.take_cleared(input.len() - count);
         }
         count
@@ -105,14 +139,15 @@ impl<S> RewrittenHeads<S> {
 
     /// Up to `most` bytes that were read earlier. Empty if more input is needed.
     fn take_held(&mut self, most: usize) -> Bytes {
-        if self.rewritten.is_empty() && self.cleared == 0 {
+        if self.rewritten.is_empty() && self.cleared == 0 && self.closed_gate().is_none() {
             match judge(self.place, &self.held) {
                 Verdict::Incomplete => {}
-                Verdict::Unchanged(bytes, place) => (self.cleared, self.place) = (bytes, place),
+                Verdict::TooLong => self.give_up(),
+                Verdict::Unchanged(bytes, place) => self.clear((bytes, place)),
                 Verdict::Rewritten { length, head, body } => {
                     self.held.advance(length);
                     self.rewritten = head;
-                    (self.cleared, self.place) = body;
+                    self.clear(body);
                 }
             }
         }
@@ -130,6 +165,55 @@ impl<S> RewrittenHeads<S> {
     }
 }
 
+impl<S: AsyncRead + Unpin> RewrittenHeads<S> {
+    fn poll_input(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<Result<()>> {
+        let start = buffer.filled().len();
+        while buffer.filled().len() == start {
+            if !self.held.is_empty() || !self.rewritten.is_empty() {
+                buffer.put_slice(&self.take_held(buffer.remaining()));
+                if buffer.filled().len() > start {
+                    self.timer = None;
+                    break;
+                }
+            }
+            let awaited = self.closed_gate().filter(|_| !self.held.is_empty());
+            let waits_for_answer = awaited.is_some();
+            // If the node has closed the connection, the next read fails.
+            let is_open = awaited.is_some_and(|gate| !gate.wait(context.waker()));
+            if is_open && self.held.len() >= AHEAD_BYTES {
+                return Poll::Pending;
+            }
+            if Pin::new(&mut self.socket).poll_read(context, buffer)?.is_pending() {
+                if waits_for_answer {
+                    return Poll::Pending;
+                }
+                // Some clients end a body with an empty line, which does not begin a head.
+                if self.held.trim_ascii_start().is_empty() {
+                    let is_overdue = self.gate.as_ref().is_some_and(|gate| gate.is_overdue());
+                    return if is_overdue { Poll::Ready(Ok(())) } else { Poll::Pending };
+                }
+                ready!(self.poll_late(context));
+                self.give_up();
+                continue;
+            }
+            let input = &buffer.filled()[start..];
+            if input.is_empty() {
+                // A client that has only stopped sending still gets all its answers.
+                return if waits_for_answer { Poll::Pending } else { Poll::Ready(Ok(())) };
+            }
+            let input = if self.has_given_up { &[] } else { input };
+            let count = if self.held.is_empty() { self.unchanged(input) } else { 0 };
+            self.held.extend_from_slice(&input[count..]);
+            buffer.set_filled(start + count);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
 impl<S: AsyncRead + Unpin> AsyncRead for RewrittenHeads<S> {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -138,28 +222,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for RewrittenHeads<S> {
     ) -> Poll<Result<()>> {
         let this = self.get_mut();
         let start = buffer.filled().len();
-        while buffer.filled().len() == start {
-            if !this.held.is_empty() || !this.rewritten.is_empty() {
-                buffer.put_slice(&this.take_held(buffer.remaining()));
-                if buffer.filled().len() > start {
-                    this.timer = None;
-                    break;
-                }
-            }
-            if Pin::new(&mut this.socket).poll_read(context, buffer)?.is_pending() {
-                ready!(this.poll_late(context));
-                this.cleared = THE_REST;
-                continue;
-            }
-            let input = &buffer.filled()[start..];
-            if input.is_empty() {
-                break;
-            }
-            let count = if this.held.is_empty() { this.unchanged(input) } else { 0 };
-            this.held.extend_from_slice(&input[count..]);
-            buffer.set_filled(start + count);
+        let polled = this.poll_input(context, buffer);
+        if let Some(gate) = &this.gate {
+            gate.count(buffer.filled().len() - start, this.held.len() + this.rewritten.len());
         }
-        Poll::Ready(Ok(()))
+        polled
     }
 }
 
@@ -195,11 +262,12 @@ fn judge_head(input: &[u8]) -> Verdict {
     let length = match request.parse_with_uninit_headers(input, &mut headers) {
         Ok(Status::Complete(length)) => length,
         Ok(Status::Partial) if input.len() < HEAD_BYTES => return Verdict::Incomplete,
-        Ok(Status::Partial) | Err(_) => return Verdict::Unchanged(THE_REST, None),
+        Ok(Status::Partial) => return Verdict::TooLong,
+        Err(_) => return Verdict::Unchanged(THE_REST, None),
     };
     let mut declared = None;
     let (mut offers_upgrade, mut offers_websocket, mut has_key) = (false, false, false);
-    let (mut types, mut has_odd_host) = (0, false);
+    let (mut types, mut has_odd_host, mut refuses_upgrade) = (0, false, false);
     let unknown = (THE_REST, None);
     for header @ Header { name, value } in request.headers.iter() {
         if name.eq_ignore_ascii_case("content-length") {
@@ -210,6 +278,8 @@ fn judge_head(input: &[u8]) -> Verdict {
             declared = Some(if is_chunked { (0, Some(Place::START)) } else { unknown });
         } else if name.eq_ignore_ascii_case("connection") {
             offers_upgrade |= list_elements(value).any(is_upgrade);
+            refuses_upgrade |= !value.is_ascii()
+                || list_elements(value).any(|option| option.eq_ignore_ascii_case(b"close"));
         } else if name.eq_ignore_ascii_case("host") {
             has_odd_host |= value.is_empty() || value.iter().copied().any(is_refused_in_host);
         }
@@ -217,8 +287,11 @@ fn judge_head(input: &[u8]) -> Verdict {
         offers_websocket |= is_websocket(header);
         has_key |= name.eq_ignore_ascii_case("sec-websocket-key");
     }
-    let is_handshake = offers_websocket && has_key && request.method == Some("GET");
-    let ends_http = is_handshake || request.method == Some("CONNECT");
+    // This must agree with the server, or requests would follow that nobody has seen here.
+    let has_no_body = matches!(declared, None | Some((0, None)));
+    let upgrades = offers_upgrade && !refuses_upgrade && has_no_body;
+    let is_handshake = upgrades && offers_websocket && has_key && request.method == Some("GET");
+    let ends_http = is_handshake || (has_no_body && request.method == Some("CONNECT"));
     let body = if ends_http { unknown } else { declared.unwrap_or_default() };
     let needs_length =
         declared.is_none() && request.version == Some(0) && request.method == Some("POST");

@@ -85,7 +85,17 @@ fn nothing_changes_after_a_request_of_unknown_length() {
 }
 
 #[test]
+fn requests_are_still_seen_after_a_handshake_that_the_server_would_not_take() {
+    for rest in ["Connection: close, upgrade", "Connection: upgrade\r\nContent-Length: 1", "A: b"] {
+        let head =
+            format!("GET / HTTP/1.1\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n{rest}");
+        let output = read(&format!("{head}\r\n\r\n\n{OFFER}"), 4_096, 4_096);
+        assert!(output.ends_with(NO_OFFER), "{output}");
+    }
+}
+
+#[test]
 fn a_head_without_an_end_is_left_to_the_server() {
     let input = format!("GET / HTTP/1.1\r\nlong: {}", "a".repeat(HEAD_BYTES));
-    assert!(read(&input, 8_192, 8_192) == input);
+    assert!(read(&format!("{input}\r\n\r\n{OFFER}"), 8_192, 8_192) == input[..HEAD_BYTES]);
 }
