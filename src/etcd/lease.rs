@@ -11,6 +11,9 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch, write};
 
+/// The memory that listing a lease takes, while the list is sorted.
+const LISTED_BYTES: usize = 32;
+
 /// etcd raises a shorter time to live to this one.
 pub(crate) const MIN_TTL_SECONDS: i64 = 2;
 
@@ -100,6 +103,9 @@ pub async fn leases(
 ) -> Result<LeaseLeasesResponse, Error> {
     // Reading the empty page after the last lease checks the client's rights.
     store.read(ReadOp::Leases(u64::MAX)).await??;
+    // The wait for room may be long, so it keeps no copy of the state.
+    let count = store.state().await?.lease_times().count();
+    store.admit_response(count * LISTED_BYTES).await?;
     let all = store.state().await?.leases_by_expiry();
     let leases = all.into_iter().map(|id| LeaseStatus { id: id.cast_signed() }).collect();
     Ok(LeaseLeasesResponse { header: Some(ResponseHeader::at(store.revision())), leases })

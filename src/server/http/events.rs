@@ -32,7 +32,7 @@ async fn events(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let scope = client.scope().await?;
         // The other nodes may take a while to answer.
         client.release_slot();
-        Ok(short_report(&client, &web.collector.events(since_ms.unwrap_or(0), scope).await?))
+        short_report(&client, &web.collector.events(since_ms.unwrap_or(0), scope).await?)
     };
     respond(answer.await)
 }

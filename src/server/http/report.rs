@@ -3,16 +3,22 @@
 //! A row may have keys of any length, so the number of rows says nothing about a report's size. Rows
 //! are therefore encoded one at a time, and a list ends when the report is full.
 
+use std::io::{self, Write};
+
 use actix_web::HttpResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_actors::gateway::Client;
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde::Serialize;
 
+use super::Answer;
 use super::send_in_pieces::charged;
 
 /// From this size on, a list gets no row but its first.
 const FULL_BYTES: usize = 2 << 20;
+/// The most bytes of a report that has no pages.
+const WHOLE_BYTES: usize = 4 * FULL_BYTES;
 
 /// The JSON of a report so far.
 pub(super) struct Report(Vec<u8>);
@@ -100,9 +106,30 @@ pub(super) fn send(client: &Client, json: Vec<u8>) -> HttpResponse {
     HttpResponse::Ok().content_type("application/json").body(charged(client, json))
 }
 
-/// The same for a report whose source limits both the number of its rows and their length.
-pub(super) fn short_report(client: &Client, report: &impl Serialize) -> HttpResponse {
-    send(client, serde_json::to_vec(report).expect("every report has a JSON form"))
+/// The same for a report without pages, whose source limits the number of its rows and their length.
+pub(super) fn short_report(client: &Client, report: &impl Serialize) -> Answer {
+    Ok(send(client, whole(report)?))
+}
+
+/// Encodes such a report. If its source has failed to limit it, this stops at [`WHOLE_BYTES`].
+pub(super) fn whole(report: &impl Serialize) -> Result<Vec<u8>, Failure> {
+    let mut json = Limited(Vec::new());
+    serde_json::to_writer(&mut json, report).map(|()| json.0).map_err(|_| {
+        Failure::new(ErrorCode::TooLarge, format!("the report has over {WHOLE_BYTES} bytes"))
+    })
+}
+
+struct Limited(Vec<u8>);
+
+impl Write for Limited {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let room = WHOLE_BYTES - self.0.len();
+        self.0.write(&bytes[..room.min(bytes.len())])
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -110,6 +137,13 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+
+    #[test]
+    fn a_report_without_pages_is_refused_beyond_its_limit() {
+        let text = "a".repeat(WHOLE_BYTES - 2);
+        assert_eq!(whole(&text).unwrap().len(), WHOLE_BYTES);
+        assert_eq!(whole(&[text]).unwrap_err().code, ErrorCode::TooLarge);
+    }
 
     #[test]
     fn lists_of_long_rows_end_when_the_report_is_full_and_it_says_where_to_go_on() {

@@ -29,7 +29,7 @@ async fn report(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer 
     let client = web.client(&Head::of(request)).await?;
     client.count_at_least("top");
     let scope = client.scope().await?;
-    Ok(short_report(&client, &web.collector.top(Question { scope, order }).await?))
+    short_report(&client, &web.collector.top(Question { scope, order }).await?)
 }
 
 fn order(name: &str) -> Result<Order, Failure> {

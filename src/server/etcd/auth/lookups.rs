@@ -39,7 +39,7 @@ pub(in crate::etcd) async fn users(
 ) -> Result<AuthUserListResponse, Error> {
     let (access, revision) = newest(call).await?;
     call.client.may(&Op::Tokens).await?;
-    let users = visible_names(&*call.client.caller()?, &access, access.users().users.keys());
+    let users = visible_names(call, &access, access.users().users.keys()).await?;
     Ok(AuthUserListResponse { header: Some(call.header(revision)), users })
 }
 
@@ -49,7 +49,7 @@ pub(in crate::etcd) async fn roles(
 ) -> Result<AuthRoleListResponse, Error> {
     let (access, revision) = newest(call).await?;
     call.client.may(&Op::Tokens).await?;
-    let roles = visible_names(&*call.client.caller()?, &access, access.users().roles.keys());
+    let roles = visible_names(call, &access, access.users().roles.keys()).await?;
     Ok(AuthRoleListResponse { header: Some(call.header(revision)), roles })
 }
 
@@ -59,8 +59,9 @@ pub(in crate::etcd) async fn user(
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Error> {
     let (access, revision) = newest(call).await?;
-    let caller = call.client.caller()?;
     let user = access.users().users.get(&request.name);
+    take_room_for(call, user.iter().flat_map(|user| &user.roles)).await?;
+    let caller = call.client.caller()?;
     if user.is_none_or(|user| user.id() != caller.token()) {
         may_see(&caller, token(&access, &request.name).filter(|_| user.is_none()))?;
     }
@@ -104,16 +105,23 @@ fn may_see(caller: &Caller, token: Option<&Token>) -> Result<(), Failure> {
 }
 
 /// The names of those tokens, and of those users or roles in `names`, that the caller may see.
-fn visible_names<'a>(
-    caller: &Caller,
+async fn visible_names<'a>(
+    call: &Call,
     access: &'a Access,
-    names: impl Iterator<Item = &'a String>,
-) -> Vec<String> {
-    let tokens = access.tokens().map(|(_, known)| &known.token);
-    let tokens = tokens.filter(|token| may_see(caller, Some(token)).is_ok());
-    let names = names.filter(|_| may_see(caller, None).is_ok());
+    names: impl Iterator<Item = &'a String> + Clone,
+) -> Result<Vec<String>, Error> {
+    let tokens = || access.tokens().map(|(_, known)| &known.token);
+    take_room_for(call, names.clone().chain(tokens().map(|token| &token.name))).await?;
+    let caller = call.client.caller()?;
+    let tokens = tokens().filter(|token| may_see(&caller, Some(token)).is_ok());
+    let names = names.filter(|_| may_see(&caller, None).is_ok());
     let all: BTreeSet<_> = names.chain(tokens.map(|token| &token.name)).collect();
-    all.into_iter().cloned().collect()
+    Ok(all.into_iter().cloned().collect())
+}
+
+/// Waits until the connection has room for a response with these names, before they are copied.
+async fn take_room_for(call: &Call, names: impl Iterator<Item = &String>) -> Result<(), Failure> {
+    call.client.take_room(names.map(|name| size_of::<String>() + name.len()).sum()).await
 }
 
 pub(super) fn token<'a>(access: &'a Access, name: &str) -> Option<&'a Token> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
+use quorate_actors::budget::Purpose;
 use quorate_actors::jwt;
 use quorate_actors::runtime::sockets::websocket::{Incoming, WebSocket};
 use quorate_protocol::wire::client::{ErrorCode, Failure, MemberInfo, Op, shortened};
@@ -15,6 +16,7 @@ use tokio::time::timeout;
 
 use super::crowded;
 use crate::accept::upgrades::{self, Handshake};
+use crate::http::report::whole;
 use crate::http::{Head, Web, respond};
 use crate::ui::PageUpdates;
 
@@ -82,10 +84,12 @@ async fn show(request: &HttpRequest, web: &Web, socket: &mut WebSocket) -> Resul
     web.collector.await_first_reports(&web.node_status).await;
     loop {
         client.may(&Op::Status).await?;
-        let changes = feed.changes(&web.node_status).unwrap_or_else(|| json!({}));
-        if socket.sender.text(&changes.to_string()).await.is_err() {
+        let json = whole(&feed.changes(&web.node_status).unwrap_or_else(|| json!({})))?;
+        let unsent = client.account().charge(Purpose::Replies, json.capacity() as u64);
+        if socket.sender.text(&String::from_utf8_lossy(&json)).await.is_err() {
             return Ok(());
         }
+        drop((json, unsent));
         if let Ok(None) = timeout(PAUSE, next_text(socket)).await {
             return Ok(());
         }

@@ -54,7 +54,7 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         None => "no leader was elected since the nodes started".to_owned(),
     };
     let none = || Failure::new(ErrorCode::NotFound, why);
-    Ok(short_report(&client, &feed.replay(node_status, term).ok_or_else(none)?))
+    short_report(&client, &feed.replay(node_status, term).ok_or_else(none)?)
 }
 
 /// Lists sessions, leases and watches.
@@ -73,7 +73,7 @@ async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     let held = web.gateway.holdings().await?;
     // Leases and watches can reveal any key, so this needs the right to read all keys.
     client.may(&Op::Lease(LeaseOp::List(0))).await?;
-    Ok(short_report(&client, &to_json(&held)))
+    short_report(&client, &to_json(&held))
 }
 
 fn to_json(held: &Holdings) -> Value {
