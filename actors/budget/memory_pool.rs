@@ -92,7 +92,8 @@ pub struct Pool {
     is_tight: AtomicBool,
     /// How many more bytes may be read from clients before the memory is measured again.
     input: AtomicI64,
-    /// How many more bytes long lists may take until then.
+    /// How many more bytes long lists may take until then. One list may exceed the allowance, so that
+    /// any store can be listed. Only the measured memory says whether the node would survive it.
     headroom: AtomicU64,
 }
 

@@ -64,15 +64,18 @@ pub struct Budgets {
     pub requests: Budget,
     /// The memory of long transactions, from before they are decoded until they are answered.
     pub(crate) decoded: Budget,
-    /// Transactions that hold large ranges.
+    /// Transactions that hold large ranges. Once admitted, one gets room for its further ranges at once,
+    /// or two could wait for each other. So only their number limits how far they overdraw the pool.
     pub(crate) large_reads: Budget,
     /// The threads that read large ranges.
     pub(crate) readers: Budget,
     /// The bytes that long writes touch in the state machine, until they are answered.
     pub(crate) long_writes: Budget,
-    /// The bytes of long values that were loaded from files, until they are sent.
+    /// The bytes of long values that were loaded from files, until they are sent. This orders the
+    /// reads of the disk. An answer that has begun cannot wait for the pool, in which it holds room.
     pub(crate) loads: Budget,
-    /// The bytes of events that are encoded once for many streams. Nobody waits for it.
+    /// The size of the cache of events that are encoded once for many streams. It belongs to no
+    /// connection, and nobody waits for it: beyond it, each stream encodes its own.
     shared_events: Shares,
 }
 

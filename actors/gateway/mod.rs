@@ -76,7 +76,8 @@ pub use stream_memory::StreamMemory;
 pub use usage_queries::Asker;
 pub use watches::Watches;
 
-/// The most backups that are downloaded at a time. Each keeps its own copy of the state in memory.
+/// The most backups that are downloaded at a time. Each keeps a thread busy with encoding and
+/// verifying the whole state, and reads the history's files.
 const BACKUPS: usize = 2;
 
 /// What the clients of one thread share. Its own methods check no rights.

@@ -1,5 +1,5 @@
-//! The answers that wait for another member's socket. They are charged from their arrival, and
-//! encoded one message at a time, as the socket takes them.
+//! The queue of answers for another member's socket. They are charged to the pool from their arrival,
+//! like those of any connection, and encoded one message at a time, as the socket takes them.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};

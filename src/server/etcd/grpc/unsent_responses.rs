@@ -1,8 +1,9 @@
-//! Counts the encoded pieces that wait for their clients. A connection has thousands of streams, so
-//! the limit on connections does not bound them.
+//! Decides when a connection's streams may encode more. The pieces that wait in HTTP/2's queues are one
+//! charge on the connection's account, and that charge is the only count of them.
 //!
-//! Streams begin events and long responses only while little waits on their connection. So a client that stops reading
-//! costs the same, however many streams it has, and its events stay in the history.
+//! Streams begin events and long responses in turn, and only while little waits on their connection.
+//! So a client that stops reading costs the same, however many streams it has, and its events stay in
+//! the history. A stream that is not read holds up no other.
 
 use std::cell::Cell;
 use std::rc::Rc;
