@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::Addr;
-use quorate_protocol::wire::client::{LeaseOp, Op};
+use quorate_protocol::wire::client::{LeaseOp, Op, Queues};
 use quorate_state::kv::{Found, ReadOp, WriteOp};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -98,6 +98,7 @@ pub(super) fn expected_of(client: &Client, op: &Op, write: Option<&WriteOp>) -> 
         Op::Range(range) => expected_of_page(range, client.gateway.settings.queues.range_page),
         Op::Lease(LeaseOp::Info(lease)) => client.expected_of_read(&ReadOp::Lease(*lease, true)),
         Op::Lease(LeaseOp::List(_)) | Op::Tokens | Op::Resolve { .. } => UNKNOWN_BYTES,
+        Op::Queues(Queues::Page { .. }) | Op::QueueItems(_) => UNKNOWN_BYTES,
         _ => write.map_or(0, |write| client.expected_of_write(write)),
     }
 }

@@ -1,6 +1,6 @@
 //! Makes a call wait, before it is executed, until its connection has room for the answer.
 
-use quorate_protocol::wire::client::{Failure, OpResult, Range};
+use quorate_protocol::wire::client::{Failure, OpResult, Queues, Range};
 use quorate_state::kv::{Found, Lost, Page, ReadOp, Step, Value, WriteOp};
 
 use super::Client;
@@ -40,7 +40,11 @@ impl Client {
                 let bytes = self.gateway.state.read().listed_bytes_of_lease(*lease);
                 usize::try_from(bytes).unwrap_or(0)
             }
-            ReadOp::Leases(_) | ReadOp::Tokens => UNKNOWN_BYTES,
+            ReadOp::Ttl(_) | ReadOp::Queues(Queues::Named(_)) => 0,
+            ReadOp::Leases(_)
+            | ReadOp::Tokens
+            | ReadOp::Queues(Queues::Page { .. })
+            | ReadOp::QueueItems(..) => UNKNOWN_BYTES,
         })
     }
 

@@ -182,6 +182,8 @@ impl Client {
                 | Success::Range { .. }
                 | Success::Lease(_)
                 | Success::Leases(_)
+                | Success::Queues { .. }
+                | Success::QueueItems { .. }
                 | Success::Tokens(_)
                 | Success::Watch { .. }
                 | Success::Status(_))

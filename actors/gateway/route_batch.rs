@@ -16,7 +16,7 @@ use crate::messages::reply::Reply;
 use crate::messages::{self, Dispatch, HelloReply, PassOn, Question, Submit};
 use crate::monitoring::audit::{self, AuditedAction};
 use crate::monitoring::client_stats::Activity;
-use crate::runtime::supervisor;
+use crate::runtime::{clock, supervisor};
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
 /// if it is refused. Only an operator's command may start before [`Batch::send`].
@@ -73,7 +73,7 @@ impl<'a> Batch<'a> {
 
     /// Adds a write, and returns whether it was admitted. The writes of one websocket take effect
     /// in the order in which they are added.
-    pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
+    pub(crate) fn write(&mut self, mut op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
         let reply = reply.audited(audited_action(client, &op));
@@ -85,6 +85,7 @@ impl<'a> Batch<'a> {
         if let (WriteOp::GrantLease { lease, .. }, Some(meter)) = (&op, client.meter()) {
             meter.holds(*lease);
         }
+        op.set_time(clock::unix_ms);
         let WriteId { session, id, acked } = id;
         if session.is_none() && client.way().write_route() == WriteRoute::Forwarder {
             self.calls.push((Call::Write { token: client.token(), op }, reply));

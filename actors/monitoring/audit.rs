@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::rights::{shown, told};
-use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, Success};
+use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, QueueAction, Success};
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
@@ -59,9 +59,18 @@ pub(crate) fn describe(op: &WriteOp) -> Option<String> {
             CopyOp::Step(..) => op.finishes().then(|| "migrate --finish".to_owned()),
             CopyOp::Raise(revision) => Some(format!("raise the revision above {revision}")),
         },
+        // Programs retry and cancel items too, so only taking one from its worker is recorded.
+        WriteOp::Queue { op, .. } => match op.action {
+            QueueAction::Remove { number, force: true } => {
+                Some(format!("queue remove {} {number} --force", shown(op.queue.as_bytes())))
+            }
+            _ => None,
+        },
         WriteOp::Put { .. }
         | WriteOp::Append { .. }
         | WriteOp::Update { .. }
+        | WriteOp::Expiring { .. }
+        | WriteOp::Touch { .. }
         | WriteOp::Delete { .. }
         | WriteOp::CompareAndSwap { .. }
         | WriteOp::Increment { .. }

@@ -351,7 +351,15 @@ pub fn op_words(op: &Op) -> String {
             String::new()
         }
         Op::Transaction(_) | Op::Watch(_) => String::new(),
-        Op::Lease(_) | Op::Resolve { .. } | Op::Compact { .. } => format!("{op:?}"),
+        Op::Lease(_)
+        | Op::Resolve { .. }
+        | Op::Compact { .. }
+        | Op::Queue(_)
+        | Op::Queues(_)
+        | Op::QueueItems(_)
+        | Op::Expiring { .. }
+        | Op::Touch { .. }
+        | Op::Ttl { .. } => format!("{op:?}"),
     };
     format!("{} {key} {value}", op.name()).trim_end().to_owned()
 }

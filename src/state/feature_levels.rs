@@ -35,7 +35,9 @@ pub fn of_command(command: &Command) -> u64 {
         | Command::Retain(_)
         | Command::Time { unix_ms: _ }
         | Command::LimitReplies { bytes: _ } => V0_8,
-        Command::KeepHistory { bytes: _, stores_prefixes: true } => V0_9,
+        Command::KeepHistory { bytes: _, stores_prefixes: true } | Command::Due { unix_ms: _ } => {
+            V0_9
+        }
         Command::By { token: _, command } => of_command(command),
         Command::Write { session: _, id: _, acked: _, value_bytes: _, op } => of_write(op),
     }
@@ -61,6 +63,9 @@ pub fn of_write(op: &WriteOp) -> u64 {
         },
         WriteOp::DeleteRange { keys, return_previous: _ } => of_range(keys),
         WriteOp::Transaction(transaction) => of_transaction(transaction),
+        WriteOp::Queue { op: _, unix_ms: _ }
+        | WriteOp::Expiring { op: _, ttl_ms: _ }
+        | WriteOp::Touch { key: _, ttl_ms: _ } => V0_9,
         WriteOp::Users(op) => of_users(op),
         WriteOp::Access(op) => of_access(op),
     }

@@ -10,9 +10,11 @@ use quorate_protocol::hex::hex;
 use quorate_protocol::types::{NodeId, StoreId};
 use quorate_protocol::wire::client::{
     Append, Compare, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Event, EventKind,
-    Events, Expect, Failure, Get, Hello, Increment, KeyRange, KeyValue, Leader, LeaseOp, Limits,
-    Op, Put, Range, Relation, Success, Target, Transaction, Watch, WatchOp, Watched, Welcome,
-    encode_event, encode_hello_answer, encode_reply, encode_request, encode_result,
+    Events, Expect, Expiring, Failure, Get, Hello, Increment, ItemState, KeyRange, KeyValue,
+    Leader, LeaseOp, Limits, Op, Origin, Put, QueueAction, QueueCounts, QueueItem, QueueItems,
+    QueueOp, Queues, Range, Relation, Retries, Success, Target, Transaction, Watch, WatchOp,
+    Watched, Welcome, encode_event, encode_hello_answer, encode_reply, encode_request,
+    encode_result,
 };
 
 /// Numbers at the boundaries between integer encodings.
@@ -105,7 +107,40 @@ fn requests() -> Vec<Op> {
     all.push(Op::Lease(LeaseOp::KeepAlive(1 << 52)));
     all.push(Op::Lease(LeaseOp::Revoke(7)));
     all.push(Op::Resolve { session: (1 << 53) - 1, id: 9 });
+    all.extend(on_queues());
+    let write = Expiring::Put(Put { key: text("a"), ..Put::default() });
+    all.push(Op::Expiring { write, ttl_ms: 60_000 });
+    all.push(Op::Touch { key: text("a"), ttl_ms: Some(60_000) });
+    all.push(Op::Ttl { key: text("a") });
     all
+}
+
+fn on_queues() -> Vec<Op> {
+    let queue = || "mails".to_owned();
+    let retries =
+        || Retries { delay_ms: Some(0), max_attempts: Some(5), dead: Some("failed".to_owned()) };
+    let error = Some("no route".to_owned());
+    let writes = [
+        QueueAction::Put { value: text("ann"), delay_ms: 500 },
+        QueueAction::Take { ttl_ms: 30_000, retries: retries() },
+        QueueAction::Acknowledge { number: 7, fence: 300 },
+        QueueAction::GiveBack { number: 7, fence: 300, error, untried: true, retries: retries() },
+        QueueAction::Retry { number: 7, to: Some("other".to_owned()) },
+        QueueAction::Remove { number: 7, force: true },
+    ];
+    let items = QueueItems {
+        queue: queue(),
+        state: Some(ItemState::Delayed),
+        after: 7,
+        limit: 10,
+        values: true,
+    };
+    let reads = [Op::Queues(Queues::Named(queue())), Op::QueueItems(items)];
+    writes
+        .map(|action| QueueOp { queue: queue(), action }.into())
+        .into_iter()
+        .chain(reads)
+        .collect()
 }
 
 fn entry(key: &str) -> KeyValue {
@@ -148,6 +183,28 @@ fn successes() -> Vec<Success> {
     let entries = vec![entry("a"), entry("b")];
     all.push(Success::Range { revision, index, entries, count: 9, more: true });
     all.push(Success::Append { revision, index, length: 65_536 });
+    let item = QueueItem {
+        number: 7,
+        state: ItemState::Taken,
+        attempts: 2,
+        due_ms: 0,
+        fence: 300,
+        lease: 1 << 52,
+        error: Some("no route".to_owned()),
+        origin: Some(Origin { queue: "mails".to_owned(), number: 3, attempts: 5 }),
+        value: Some(text("ann")),
+    };
+    all.push(Success::Queue {
+        revision,
+        index,
+        item: Some(Box::new(item.clone())),
+        dead: 1,
+        more: false,
+    });
+    all.push(Success::Queue { revision, index, item: None, dead: 0, more: true });
+    all.push(Success::QueueItems { revision, index, items: vec![item], more: false });
+    let queues = vec![QueueCounts { name: "mails".to_owned(), ready: 3, ..QueueCounts::default() }];
+    all.push(Success::Queues { revision, index, queues, more: false });
     all
 }
 

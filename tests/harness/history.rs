@@ -115,7 +115,14 @@ fn arguments(op: &Op) -> Option<Map<String, Value>> {
         Op::Increment(increment) => json!({ "by": increment.by }),
         Op::Range(_) | Op::DeleteRange(_) | Op::Transaction(_) | Op::Watch(_) => return None,
         Op::Lease(_) | Op::Resolve { .. } | Op::Compact { .. } => return None,
-        Op::Tokens | Op::Access(_) => return None,
+        Op::Tokens
+        | Op::Access(_)
+        | Op::Queue(_)
+        | Op::Queues(_)
+        | Op::QueueItems(_)
+        | Op::Expiring { .. }
+        | Op::Touch { .. }
+        | Op::Ttl { .. } => return None,
         Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members | Op::Admin(_) => {
             return None;
         }
@@ -150,7 +157,11 @@ fn result(success: &Success) -> Option<Value> {
         }
         Success::Range { .. } | Success::DeleteRange { .. } => return None,
         Success::Transaction { .. } | Success::Watch { .. } => return None,
-        Success::Lease(_) | Success::Leases(_) => return None,
+        Success::Lease(_)
+        | Success::Leases(_)
+        | Success::Queue { .. }
+        | Success::Queues { .. }
+        | Success::QueueItems { .. } => return None,
         Success::Resolved(_) | Success::Compact { .. } | Success::Tokens(_) => return None,
         Success::Hello(_) | Success::Empty | Success::Status(_) | Success::Members(_) => {
             return None;

@@ -2,7 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_protocol::wire::client::{
-    KeyValue, Lease, OpResult, Resolved, Success, encode_reply, encode_result,
+    KeyValue, Lease, OpResult, QueueItem, Resolved, Success, encode_queue_item, encode_reply,
+    encode_result,
 };
 use quorate_protocol::wire::pack;
 
@@ -40,8 +41,13 @@ fn weight(success: &Success) -> usize {
         Success::Transaction { results, .. } => {
             results.iter().map(|result| size_of::<Success>() + weight(result)).sum()
         }
+        Success::Queue { item, .. } => {
+            item.as_ref().map_or(0, |item| size_of::<QueueItem>() + item.payload_bytes())
+        }
         Success::Lease(Lease { keys: Some(_), .. })
         | Success::Leases(_)
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Resolved(_)
         | Success::Status(_)
         | Success::Tokens(_)
@@ -125,6 +131,18 @@ fn put_success(out: &mut Body, success: Success) {
             pack::array(&mut out.encoded, results.len());
             results.into_iter().for_each(|result| put_success(out, result));
         }
+        Success::Queue { revision, index, item: Some(item), dead, more } => {
+            put_without_last_byte(out, Success::Queue { revision, index, item: None, dead, more });
+            put_item(out, *item);
+        }
+        Success::QueueItems { revision, index, items, more } => {
+            put_without_last_byte(
+                out,
+                Success::QueueItems { revision, index, items: Vec::new(), more },
+            );
+            pack::array(&mut out.encoded, items.len());
+            items.into_iter().for_each(|item| put_item(out, item));
+        }
         Success::Lease(Lease { lease, ttl_ms, left_ms, keys: Some(keys) }) => {
             pack::map(&mut out.encoded, 3 + usize::from(left_ms.is_some()));
             uint(&mut out.encoded, "lease", lease);
@@ -142,6 +160,24 @@ fn put_success(out: &mut Body, success: Success) {
             }
         }
         other => out.put(&whole(&Ok(other))[OK.len()..]),
+    }
+}
+
+/// Writes a result whose last field is nil or an empty list, without that field's value.
+fn put_without_last_byte(out: &mut Body, success: Success) {
+    let encoded = whole(&Ok(success));
+    out.put(&encoded[OK.len()..encoded.len() - 1]);
+}
+
+/// Writes an item of a queue. A long value, which is its last field, is shared.
+fn put_item(out: &mut Body, mut item: QueueItem) {
+    /// The length of an empty `bin`.
+    const EMPTY_BYTES: usize = 2;
+    let value = item.value.as_mut().map(std::mem::take);
+    encode_queue_item(&mut out.encoded, &item);
+    if let Some(value) = value {
+        out.encoded.truncate(out.encoded.len() - EMPTY_BYTES);
+        put_binary(out, &value);
     }
 }
 

@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 use quorate_protocol::random::Random;
 use quorate_protocol::wire::client::{
-    ErrorCode, Failure, KeyValue, Lease, OpResult, Resolved, Success, encode_answer,
+    ErrorCode, Failure, KeyValue, Lease, OpResult, QueueItem, Resolved, Success, encode_answer,
 };
 use quorate_state::fair_shares::Shareholder;
 
@@ -39,6 +39,16 @@ impl Dice {
         KeyValue { key, value, create_revision, mod_revision, version, lease }
     }
 
+    fn item(&mut self) -> QueueItem {
+        let error = self.maybe(|_| "no route".to_owned());
+        QueueItem {
+            number: self.number(),
+            error,
+            value: self.maybe(Self::bytes),
+            ..QueueItem::default()
+        }
+    }
+
     fn maybe<T>(&mut self, make: impl FnOnce(&mut Self) -> T) -> Option<T> {
         self.pick(&[false, true, true]).then(|| make(self))
     }
@@ -51,7 +61,7 @@ impl Dice {
         let [revision, index, count] = [(); 3].map(|()| self.number());
         let flag = self.flag();
         let entry = self.maybe(Self::entry);
-        match self.0.below(if depth == 0 { 8 } else { 11 }) {
+        match self.0.below(if depth == 0 { 10 } else { 13 }) {
             0 => Success::Put { revision, index, previous: flag.then_some(entry) },
             1 => Success::Get { revision, index, entry },
             2 => {
@@ -75,8 +85,13 @@ impl Dice {
                 Success::Lease(Lease { lease: index, ttl_ms: revision, left_ms, keys })
             }
             7 => Success::Append { revision, index, length: count },
-            8 if flag => Success::Resolved(Box::new(Resolved::Executed(self.result(depth - 1)))),
-            8 => Success::Resolved(Box::new(Resolved::Forgotten)),
+            8 => {
+                let item = self.maybe(Self::item).map(Box::new);
+                Success::Queue { revision, index, item, dead: count, more: flag }
+            }
+            9 => Success::QueueItems { revision, index, items: self.many(Self::item), more: flag },
+            10 if flag => Success::Resolved(Box::new(Resolved::Executed(self.result(depth - 1)))),
+            10 => Success::Resolved(Box::new(Resolved::Forgotten)),
             _ => {
                 let results = self.many(|dice| dice.success(depth - 1));
                 Success::Transaction { revision, index, succeeded: flag, results }

@@ -1,7 +1,7 @@
 //! Reduces a request to its operation and one key or prefix.
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{KeyRange, Watched};
+use quorate_protocol::wire::client::{KeyRange, QueueKey, Watched};
 use quorate_state::kv::{ReadOp, Transaction, WriteOp};
 
 /// The most bytes kept of a key. A longer one counts as a prefix.
@@ -48,6 +48,9 @@ impl Activity {
             WriteOp::Increment { key, .. } => on_key("increment", key),
             WriteOp::DeleteRange { keys, .. } => Self::on_range("delete", "delete_range", keys),
             WriteOp::Transaction(transaction) => return Self::of_transaction(transaction),
+            WriteOp::Expiring { op, .. } => return Self::of_write(op),
+            WriteOp::Touch { key, .. } => on_key("touch", key),
+            WriteOp::Queue { op, .. } => Self::on_queue(op.name(), &op.queue),
             WriteOp::GrantLease { .. } => Self::named("lease_grant"),
             WriteOp::RevokeLease { .. } => Self::named("lease_revoke"),
             WriteOp::EndLeaseWhenEmpty { .. } => Self::named("lease_end_when_empty"),
@@ -78,6 +81,9 @@ impl Activity {
             ReadOp::Select(selection) => Self::of_range(&selection.range.keys),
             ReadOp::Lease(..) | ReadOp::LeaseTime(_) => Self::named("lease_info"),
             ReadOp::Leases(_) => Self::named("leases"),
+            ReadOp::Ttl(key) => Self::on("ttl", (key.clone(), Reach::Key)),
+            ReadOp::Queues(_) => Self::named("queues"),
+            ReadOp::QueueItems(asked, _) => Self::on_queue("queue_items", &asked.queue),
             ReadOp::Tokens => Self::named("tokens"),
         }
     }
@@ -93,6 +99,10 @@ impl Activity {
             Watched::Range { start, end } => between(start, end),
         };
         Self::on("watch", subject)
+    }
+
+    fn on_queue(operation: &'static str, queue: &str) -> Self {
+        Self::on(operation, (QueueKey::folder(queue), Reach::Prefix))
     }
 
     fn on_range(of_one: &'static str, of_many: &'static str, keys: &KeyRange) -> Self {

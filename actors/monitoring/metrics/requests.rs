@@ -19,7 +19,7 @@ use crate::runtime::histogram::Histogram;
 const MORE_NAMES: [&str; 4] = ["backup", "lock", "election", "other"];
 
 /// The operations that should be quick. Others wait by design, such as taking a lock.
-const QUICK: [&str; 9] = [
+const QUICK: [&str; 19] = [
     "get",
     "put",
     "append",
@@ -29,6 +29,16 @@ const QUICK: [&str; 9] = [
     "range",
     "delete_range",
     "transaction",
+    "touch",
+    "queue_put",
+    "queue_take",
+    "queue_acknowledge",
+    "queue_give_back",
+    "queue_retry",
+    "queue_remove",
+    "ttl",
+    "queues",
+    "queue_items",
 ];
 
 /// The threshold of the alert `QuorateSlowRequests`.

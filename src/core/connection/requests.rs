@@ -111,6 +111,15 @@ impl<K> Connection<K> {
                 self.unanswered.note_range(id);
                 ReadOp::Range(Box::new(range), host.range_page(), None)
             }
+            Op::Ttl { key } => ReadOp::Ttl(key),
+            Op::Queues(asked) => {
+                self.unanswered.note_range(id);
+                ReadOp::Queues(asked)
+            }
+            Op::QueueItems(asked) => {
+                self.unanswered.note_range(id);
+                ReadOp::QueueItems(Box::new(asked), host.range_page())
+            }
             Op::Tokens => ReadOp::Tokens,
             Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(lease, true),
             Op::Lease(LeaseOp::List(after)) => ReadOp::Leases(after),
@@ -127,6 +136,9 @@ impl<K> Connection<K> {
             | Op::CompareAndSwap(_)
             | Op::Increment(_)
             | Op::DeleteRange(_)
+            | Op::Expiring { .. }
+            | Op::Touch { .. }
+            | Op::Queue(_)
             | Op::Transaction(_) => {
                 let Some(mut op) = write else { return };
                 // A new lease gets its number before the grant enters the log.

@@ -45,6 +45,8 @@ impl RightsCheck {
             Success::Lease(ref lease) if lease.keys.is_none() => Ok(success),
             Success::Get { .. }
             | Success::Range { .. }
+            | Success::Queues { .. }
+            | Success::QueueItems { .. }
             | Success::Tokens(_)
             | Success::Leases(_)
                 if self.has_unchecked_reads =>
@@ -54,6 +56,8 @@ impl RightsCheck {
             }
             Success::Get { .. }
             | Success::Range { .. }
+            | Success::Queues { .. }
+            | Success::QueueItems { .. }
             | Success::Lease(_)
             | Success::Leases(_)
             | Success::Tokens(_)
@@ -66,6 +70,7 @@ impl RightsCheck {
             | Success::Increment { .. }
             | Success::DeleteRange { .. }
             | Success::Transaction { .. }
+            | Success::Queue { .. }
             | Success::Compact { .. }
             | Success::Hello(_)
             | Success::Empty

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::replica::{Outcome, Shared};
 use quorate_protocol::types::TokenId;
-use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure, QueueAction};
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 /// Two numbers that no other request in the cluster has.
@@ -79,6 +79,7 @@ impl OwnResult {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::Due { .. }
             | Command::LimitReplies { .. } => false,
         }
     }
@@ -152,8 +153,11 @@ fn may_return_entries(op: &WriteOp) -> bool {
         | WriteOp::Delete { return_previous, .. }
         | WriteOp::DeleteRange { return_previous, .. } => *return_previous,
         WriteOp::CompareAndSwap { .. } | WriteOp::Transaction(_) => true,
+        WriteOp::Expiring { op, .. } => may_return_entries(op),
+        WriteOp::Queue { op, .. } => matches!(op.action, QueueAction::Take { .. }),
         WriteOp::Append { .. }
         | WriteOp::Increment { .. }
+        | WriteOp::Touch { .. }
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }
         | WriteOp::EndLeaseWhenEmpty { .. }

@@ -9,7 +9,9 @@ use super::wait_queue_keys::require_leases;
 use crate::feature_levels::Levels;
 use quorate_protocol::types::Membership;
 use quorate_protocol::wire::client::rights::Rights;
-use quorate_protocol::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
+use quorate_protocol::wire::client::{
+    AccessOp, ErrorCode, Failure, LeaseOp, Limits, Op, QueueAction, QueueKey, QueueOp,
+};
 use quorate_state::feature_levels::of_write;
 use quorate_state::kv::{Command, ReadOp, WriteOp, needs};
 
@@ -136,6 +138,11 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
         | WriteOp::CompareAndSwap { key, value: Some(value), .. }
         | WriteOp::Update { key, value: Some(value), .. } => (key, &value[..]),
         WriteOp::Increment { key, .. } => (key, &[][..]),
+        WriteOp::Expiring { op, ttl_ms } => {
+            return check_ttl(*ttl_ms).and_then(|()| check_sizes(op, limits, depth));
+        }
+        WriteOp::Touch { ttl_ms, .. } => return ttl_ms.map_or(Ok(()), check_ttl),
+        WriteOp::Queue { op, .. } => return check_queue_write(op, limits),
         WriteOp::Transaction(_) if depth == 0 => {
             let text = format!("transactions are nested more than {MAX_NESTING} deep");
             return Err(Failure::new(ErrorCode::TooLarge, text));
@@ -163,6 +170,29 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
     };
     check_size("key", key, limits.key_bytes)?;
     check_size("value", value, limits.value_bytes)
+}
+
+fn check_ttl(ttl_ms: u64) -> Result<(), Failure> {
+    LeaseOp::check_ttl(ttl_ms).map_err(|why| Failure::new(ErrorCode::BadRequest, why))
+}
+
+/// Checks the arguments, and that all keys of the queues fit the limit.
+fn check_queue_write(op: &QueueOp, limits: &Limits) -> Result<(), Failure> {
+    op.check().map_err(|why| Failure::new(ErrorCode::BadRequest, why))?;
+    let longest = limits.key_bytes.saturating_sub(QueueKey::MOST_ADDED_BYTES as u64);
+    let other = match &op.action {
+        QueueAction::Put { value, .. } => {
+            check_size("value", value, limits.value_bytes)?;
+            None
+        }
+        QueueAction::Take { retries, .. } | QueueAction::GiveBack { retries, .. } => {
+            retries.dead.as_ref()
+        }
+        QueueAction::Retry { to, .. } => to.as_ref(),
+        QueueAction::Acknowledge { .. } | QueueAction::Remove { .. } => None,
+    };
+    let mut names = other.into_iter().chain([&op.queue]);
+    names.try_for_each(|name| check_size("queue's name", name.as_bytes(), longest))
 }
 
 /// Why the leader does not propose a command, with the answer for its client.
@@ -244,7 +274,16 @@ fn adds_data(op: &WriteOp) -> bool {
         | WriteOp::Append { .. }
         | WriteOp::Update { .. }
         | WriteOp::Increment { .. }
+        | WriteOp::Expiring { .. }
+        | WriteOp::Touch { .. }
         | WriteOp::GrantLease { .. } => true,
+        WriteOp::Queue { op, .. } => match &op.action {
+            QueueAction::Put { .. } | QueueAction::Take { .. } => true,
+            // These may name a queue that has no counter yet.
+            QueueAction::GiveBack { retries, .. } => retries.dead.is_some(),
+            QueueAction::Retry { to, .. } => to.is_some(),
+            QueueAction::Acknowledge { .. } | QueueAction::Remove { .. } => false,
+        },
         WriteOp::Delete { .. }
         | WriteOp::DeleteRange { .. }
         | WriteOp::RevokeLease { .. }

@@ -31,6 +31,14 @@ pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
                 | Step::LiftLimits => Ok(()),
             })
         }
+        WriteOp::Touch { key, .. } if is_wait_queue_key(key) => {
+            let message = format!(
+                "\"{}\" is a waiter's key of a lock, an election or a queue, and its holder renews \
+                 its lease: use lease_keep_alive",
+                key.escape_ascii()
+            );
+            Err(Failure::new(ErrorCode::BadRequest, message))
+        }
         // A swap of a key that exists keeps its lease.
         WriteOp::CompareAndSwap { .. }
         | WriteOp::Put { .. }
@@ -44,6 +52,9 @@ pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
         | WriteOp::Users(_)
         | WriteOp::Copy(_)
         | WriteOp::SetQuota { .. }
+        | WriteOp::Queue { .. }
+        | WriteOp::Expiring { .. }
+        | WriteOp::Touch { .. }
         | WriteOp::Compact { .. } => Ok(()),
     }
 }

@@ -12,7 +12,7 @@
 //! | `effect_checks.rs` | the assertions on what Raft hands to the disk and the state |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
 //! | `write_throttle.rs` | how a leader slows commands while memory is tight |
-//! | `setup_entries.rs`, `clock_advances.rs` | a leader's own entries: founding, limits and time; the clock |
+//! | `setup_entries.rs`, `clock_advances.rs`, `due_items.rs` | a leader's own entries: founding, limits and time; the clock; due items |
 //! | `conditions.rs`, `replay_limit.rs` | how a node reacts to its disk and its links; when a start would take too long |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
 
@@ -29,6 +29,7 @@ use crate::store_presence::StoreBegins;
 mod admission;
 mod clock_advances;
 mod conditions;
+mod due_items;
 mod effect_checks;
 mod effects;
 mod host;
@@ -47,6 +48,7 @@ use admission::Admission;
 use clock_advances::ClockAdvances;
 use conditions::ReportedConditions;
 pub use conditions::{Conditions, Yielding};
+use due_items::DueItems;
 pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Proposal};
 pub use host::{Host, Observation};
 use pending_requests::Waiting;
@@ -82,6 +84,7 @@ pub struct Replica<H: Host> {
     throttle: WriteThrottle<H::Reply>,
     admission: Admission<H>,
     advances: ClockAdvances<H>,
+    due_items: DueItems,
     entries: SetupEntries,
     reported: ReportedConditions,
     replay: ReplayLimit,
@@ -104,6 +107,7 @@ impl<H: Host> Replica<H> {
             throttle: WriteThrottle::new(config.held_bytes),
             admission: Admission::new(config.held_bytes),
             advances: ClockAdvances::new(config.clock_interval),
+            due_items: DueItems::default(),
             reported: ReportedConditions::default(),
             replay: ReplayLimit::new(config.snapshot_entries),
             is_stopping: false,
@@ -144,6 +148,7 @@ impl<H: Host> Replica<H> {
         !self.advances.has_renewals()
             && self.admission.duplicate_checks.is_empty()
             && self.throttle.is_empty()
+            && !self.due_items.needs_ticks(&self.raft)
     }
 
     /// Takes one input.
@@ -190,13 +195,16 @@ impl<H: Host> Replica<H> {
             }
             Input::Applied(applied) => {
                 self.advances.applied(now, applied);
+                self.due_items.applied(applied);
                 self.replay.applied(now, applied);
                 self.raft.step(raft::Input::Applied { index: applied.position.index });
             }
             Input::Installed { position, timed, rest } => {
                 // The snapshot's clock already includes time that this node has not counted.
                 let took = Duration::ZERO;
-                self.advances.applied(now, Applied { position, timed, moved_clock: true, took });
+                let applied = Applied { position, timed, moved_clock: true, took };
+                self.advances.applied(now, applied);
+                self.due_items.applied(applied);
                 self.replay.restart();
                 self.report(raft::Input::Installed { position, rest });
                 self.raft.follow_trust();
@@ -264,6 +272,7 @@ impl<H: Host> Replica<H> {
         self.raft.follow_directory(&mut self.out);
         self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
         self.advance_clock();
+        self.due_items.propose_if_due(&mut self.raft, &mut self.entries);
         let conditions = self.raft.host.conditions();
         self.throttle.set(conditions.is_memory_tight.then(|| self.raft.shared.quota_bytes()));
         self.reported.follow_conditions(conditions, &mut self.raft);

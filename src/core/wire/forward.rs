@@ -129,7 +129,7 @@ pub fn shorten(result: &mut OpResult, most_bytes: usize) {
     }
 }
 
-/// Calls `visit` with each entry in a result.
+/// Calls `visit` with each entry in a result. A queue's taken item counts as an entry without a key.
 pub fn visit_entries(result: &OpResult, visit: &mut impl FnMut(&KeyValue)) {
     if let Ok(success) = result {
         visit_success(success, visit);
@@ -151,6 +151,18 @@ fn visit_success(success: &Success, visit: &mut impl FnMut(&KeyValue)) {
                 visit_success(result, visit);
             }
         }
+        Success::Queue { item, .. } => {
+            if let Some(value) = item.as_ref().and_then(|item| item.value.clone()) {
+                visit(&KeyValue {
+                    key: Bytes::new(),
+                    value,
+                    create_revision: 0,
+                    mod_revision: 0,
+                    version: 0,
+                    lease: 0,
+                });
+            }
+        }
         Success::Resolved(resolved) => {
             if let Resolved::Executed(result) = &**resolved {
                 visit_entries(result, visit);
@@ -162,6 +174,8 @@ fn visit_success(success: &Success, visit: &mut impl FnMut(&KeyValue)) {
         | Success::Increment { .. }
         | Success::Lease(_)
         | Success::Leases(_)
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Compact { .. }
         | Success::Status(_)
         | Success::Members(_)

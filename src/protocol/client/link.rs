@@ -382,6 +382,9 @@ pub(super) fn payload_bytes(op: &Op) -> u64 {
     key + match op {
         Op::Put(put) => value(&put.value),
         Op::Append(append) => value(&append.value),
+        Op::Expiring { write, .. } => payload_bytes(&write.plain()) - key,
+        Op::Queue(op) => op.payload_bytes() as u64,
+        Op::Touch { .. } | Op::Ttl { .. } | Op::Queues(_) | Op::QueueItems(_) => 0,
         Op::CompareAndSwap(swap) => {
             let expected = if let Expect::Value(bytes) = &swap.expect { value(bytes) } else { 0 };
             expected + swap.value.as_ref().map_or(0, value)

@@ -130,6 +130,12 @@ pub(super) fn effect(op: &Op, told: Option<&Success>, before: &State) -> Effect 
         | Op::Lease(_)
         | Op::Resolve { .. }
         | Op::Compact { .. }
+        | Op::Queue(_)
+        | Op::Queues(_)
+        | Op::QueueItems(_)
+        | Op::Expiring { .. }
+        | Op::Touch { .. }
+        | Op::Ttl { .. }
         | Op::Watch(_) => Effect::Keep,
     }
 }

@@ -167,6 +167,9 @@ fn success_words(success: &Success) -> String {
         | Success::Leases(_)
         | Success::Resolved(_)
         | Success::Compact { .. }
+        | Success::Queue { .. }
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Watch { .. } => " -> another operation's answer".to_owned(),
     }
 }

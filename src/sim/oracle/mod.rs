@@ -169,7 +169,9 @@ impl Oracle {
                 self.sessions.remove(&session);
                 Ok(Success::Empty)
             }
-            Command::NameStore { .. } | Command::Time { .. } => Ok(Success::Empty),
+            Command::NameStore { .. } | Command::Time { .. } | Command::Due { .. } => {
+                Ok(Success::Empty)
+            }
             Command::KeepHistory { bytes, stores_prefixes } => {
                 self.stores_prefixes = stores_prefixes;
                 self.keep_history(bytes);
@@ -263,7 +265,11 @@ impl Oracle {
                 self.set_quota(prefix, bytes);
                 Ok(Success::Put { revision: self.writes + 1, index, previous: None })
             }
-            WriteOp::Users(_) | WriteOp::Copy(_) => {
+            WriteOp::Users(_)
+            | WriteOp::Copy(_)
+            | WriteOp::Queue { .. }
+            | WriteOp::Expiring { .. }
+            | WriteOp::Touch { .. } => {
                 unreachable!("these have their own simulations")
             }
             WriteOp::Access(op) => self.access(*op, index),
@@ -367,6 +373,9 @@ fn op_of(op: &WriteOp) -> Op {
         | WriteOp::Users(_)
         | WriteOp::Copy(_)
         | WriteOp::SetQuota { .. }
+        | WriteOp::Queue { .. }
+        | WriteOp::Expiring { .. }
+        | WriteOp::Touch { .. }
         | WriteOp::Compact { .. } => Op::Transaction(Transaction::default()),
     }
 }

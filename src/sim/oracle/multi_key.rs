@@ -53,6 +53,7 @@ fn at_revision(mut result: Success, at: u64) -> Success {
         | Success::CompareAndSwap { revision, .. }
         | Success::Increment { revision, .. }
         | Success::Range { revision, .. }
+        | Success::Queue { revision, .. }
         | Success::DeleteRange { revision, .. } => *revision = at,
         Success::Transaction { revision, results, .. } => {
             *revision = at;
@@ -63,6 +64,8 @@ fn at_revision(mut result: Success, at: u64) -> Success {
         | Success::Leases(_)
         | Success::Resolved(_)
         | Success::Compact { .. }
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Hello(_)
         | Success::Empty
         | Success::Status(_)

@@ -40,7 +40,14 @@ pub fn allows(grant: &Grant, op: &Op) -> bool {
         }
         Op::Lease(LeaseOp::Info(_)) => true,
         // Only clients without a token watch in the simulator.
-        Op::Lease(LeaseOp::List(_)) | Op::Watch(_) => grant.prefixes.is_empty(),
+        Op::Lease(LeaseOp::List(_))
+        | Op::Watch(_)
+        | Op::Queue(_)
+        | Op::Queues(_)
+        | Op::QueueItems(_)
+        | Op::Expiring { .. }
+        | Op::Touch { .. }
+        | Op::Ttl { .. } => grant.prefixes.is_empty(),
         Op::Lease(_) | Op::Resolve { .. } => writes,
         Op::Compact { .. } | Op::Admin(_) => {
             grant.role >= Role::Operator && grant.prefixes.is_empty()

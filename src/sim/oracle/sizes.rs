@@ -139,6 +139,9 @@ pub(crate) fn needs_space(command: &Bytes) -> bool {
         | WriteOp::Update { .. }
         | WriteOp::Append { .. }
         | WriteOp::Increment { .. }
+        | WriteOp::Queue { .. }
+        | WriteOp::Expiring { .. }
+        | WriteOp::Touch { .. }
         | WriteOp::GrantLease { .. } => true,
         WriteOp::CompareAndSwap { value, .. } => value.is_some(),
         WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. } | AccessOp::Grant { .. }),

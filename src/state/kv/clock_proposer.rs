@@ -53,12 +53,14 @@ pub fn session_lifetime_ms(ttl_ms: u64, interval: Duration) -> u64 {
     ttl_ms.saturating_add(millis(interval / 2))
 }
 
-/// How soon the next session or lease may expire.
+/// How soon the next session or lease may expire, and the next item is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timed {
     /// The cluster-clock time until the next session or lease might expire; `None` if there are
     /// none.
     pub next_end: Option<Duration>,
+    /// When the next delayed item of a queue is due, in milliseconds since 1970.
+    pub next_due_ms: Option<u64>,
 }
 
 /// Decides when this node proposes a `Clock` command. It is local to the node and does no I/O.

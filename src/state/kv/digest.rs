@@ -9,7 +9,7 @@
 //! encoding is unambiguous. The hash detects faults, not deliberate tampering.
 
 use quorate_protocol::types::{LeaseId, Membership, SessionId, StoreId, TokenId};
-use quorate_protocol::wire::client::{Failure, KeyValue, OpResult, Success};
+use quorate_protocol::wire::client::{Failure, KeyValue, OpResult, QueueItem, Success};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::copy::CopyState;
@@ -43,6 +43,8 @@ mod kind {
     pub(super) const LIST: u64 = 27;
     pub(super) const GRANT: u64 = 28;
     pub(super) const COMPACT: u64 = 29;
+    pub(super) const QUEUE: u64 = 30;
+    pub(super) const QUEUE_ITEM: u64 = 31;
 }
 
 /// The combined hash and size of a set of items.
@@ -201,6 +203,10 @@ fn success_digest(success: &Success) -> u64 {
             let [length, digest] = list_words(results.iter().map(success_digest));
             row([kind::TRANSACTION, *revision, *index, u64::from(*succeeded), length, digest])
         }
+        Success::Queue { revision, index, item, dead, more } => {
+            let item = item.as_deref().map_or(0, queue_item);
+            row([kind::QUEUE, *revision, *index, item, *dead, u64::from(*more)])
+        }
         Success::Lease(lease) => row([kind::GRANT, lease.lease, lease.ttl_ms]),
         Success::Compact { revision, index, oldest } => {
             row([kind::COMPACT, *revision, *index, *oldest])
@@ -210,6 +216,8 @@ fn success_digest(success: &Success) -> u64 {
         | Success::Members(_)
         | Success::Tokens(_)
         | Success::Leases(_)
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Resolved(_)
         | Success::Watch { .. } => unreachable!("no write ends with {success:?}"),
     }
@@ -243,4 +251,24 @@ fn list_words(items: impl Iterator<Item = u64>) -> [u64; 2] {
 fn key_value(from: &KeyValue) -> u64 {
     let numbers = [from.create_revision, from.mod_revision, from.version, from.lease];
     entry(&from.key, [from.value.len() as u64, xxh3_64(&from.value)], numbers)
+}
+
+fn queue_item(item: &QueueItem) -> u64 {
+    let QueueItem { number, state, attempts, due_ms, fence, lease, error, origin, value } = item;
+    let state = xxh3_64(state.as_str().as_bytes());
+    let error = error.as_ref().map_or(0, |error| xxh3_64(error.as_bytes()));
+    let origin = origin.as_ref().map_or(0, |origin| xxh3_64(&encode(origin)));
+    let value = value.as_deref().map_or(0, xxh3_64);
+    row([
+        kind::QUEUE_ITEM,
+        *number,
+        state,
+        *attempts,
+        *due_ms,
+        *fence,
+        *lease,
+        error,
+        origin,
+        value,
+    ])
 }

@@ -78,6 +78,11 @@ impl Item {
         is_intact.then_some(()).ok_or("a key or a value in memory does not match its hash")
     }
 
+    /// Whether both have the same value, going by its length and its hash.
+    pub(super) fn has_value_of(&self, other: &Self) -> bool {
+        self.value.len() == other.value.len() && self.value.hash() == other.value.hash()
+    }
+
     /// Converts the item to its stored form.
     pub(super) fn to_stored(&self, form: Form, may_be_lost: bool) -> KeyRecord<Encoded<'_>> {
         let [create_revision, mod_revision, version, lease] = self.numbers();

@@ -28,6 +28,7 @@
 //! | `applied.rs`, `identity.rs` | the last entry applied and its membership; the store's number |
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
 //! | `data/` | keys and leases, with their hashes and sizes |
+//! | `queues/` | the index of the work queues; an item's keys |
 //! | `quotas.rs`, `space_accounting.rs` | the quotas of prefixes; what counts towards a quota |
 //! | `dirty_records.rs` | tracks which records changed since the last checkpoint |
 //! | `history/` | recent changes to keys, for watches and old revisions; their times |
@@ -93,6 +94,7 @@ mod identity;
 mod item;
 mod key_map;
 mod overwrite_budget;
+mod queues;
 mod quotas;
 mod read;
 mod read_budget;
@@ -116,7 +118,7 @@ pub use command::write::{
     COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
 };
 pub use command::{Command, CommandError, Retention, drawn};
-pub use data::leases::LEASE_BYTES;
+pub use data::leases::{LEASE_BYTES, own_lease};
 pub use data::ranges::Page;
 pub use dirty_records::Changes;
 pub use executor::authorizer::newest_access;

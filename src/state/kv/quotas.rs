@@ -173,6 +173,13 @@ impl Quotas {
         self.of(key).any(|(_, quota)| quota.size_bytes + most > quota.quota_bytes)
     }
 
+    /// Checks that the quotas of `key` have room for `bytes` more, if they may use their reserves.
+    pub(super) fn check_reserve(&self, key: &[u8], bytes: u64) -> Result<(), Failure> {
+        let end = |it: &Quota| it.reserve_from.saturating_add(reserve_bytes(it.quota_bytes));
+        let full = self.of(key).find(|(_, quota)| quota.size_bytes + bytes > end(quota));
+        full.map_or(Ok(()), |(prefix, quota)| Err(exceeded(prefix, quota)))
+    }
+
     /// Checks the quotas of a key that was just written. `before` has the sizes before the write.
     pub(super) fn check(
         &mut self,

@@ -5,7 +5,8 @@
 use bytes::Bytes;
 use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{
-    AccessOp, KeyRange, LeaseOp, Mode, Op, Role, WatchOp, Watched,
+    AccessOp, KeyRange, LeaseOp, Mode, Op, QueueAction, QueueKey, QueueOp, Queues, Role, WatchOp,
+    Watched,
 };
 
 use super::copy::{CopyOp, CopyStep};
@@ -32,6 +33,11 @@ pub fn needs(op: &Op) -> Vec<Need> {
         }
         Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(*lease, true).needs(),
         Op::Lease(LeaseOp::List(after)) => ReadOp::Leases(*after).needs(),
+        Op::Ttl { key } => ReadOp::Ttl(key.clone()).needs(),
+        Op::Queues(asked) => ReadOp::Queues(asked.clone()).needs(),
+        Op::QueueItems(asked) => {
+            ReadOp::QueueItems(Box::new(asked.clone()), Page { entries: 0, bytes: 0 }).needs()
+        }
         Op::Tokens => ReadOp::Tokens.needs(),
         Op::Put(_)
         | Op::Append(_)
@@ -40,6 +46,9 @@ pub fn needs(op: &Op) -> Vec<Need> {
         | Op::Increment(_)
         | Op::DeleteRange(_)
         | Op::Transaction(_)
+        | Op::Expiring { .. }
+        | Op::Touch { .. }
+        | Op::Queue(_)
         | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
         | Op::Compact { .. }
         | Op::Access(_) => WriteOp::from_op(op).expect("these are the writes").needs(),
@@ -62,6 +71,12 @@ impl ReadOp {
             Self::Get(get) => Need::ReadKey(get.key.clone()),
             Self::Range(range, ..) => Need::Read(range.keys.clone()),
             Self::Select(selection) => Need::Read(selection.range.keys.clone()),
+            Self::Ttl(key) => Need::ReadKey(key.clone()),
+            Self::Queues(Queues::Named(name)) => Need::Queue(Role::Reader, name.clone()),
+            Self::Queues(Queues::Page { prefix, .. }) => {
+                Need::Read(KeyRange::Prefix(QueueKey::counter(prefix)))
+            }
+            Self::QueueItems(asked, _) => Need::Queue(Role::Reader, asked.queue.clone()),
             // The reply must also pass `Grant::restrict`.
             Self::Lease(..) | Self::LeaseTime(_) => Need::Role(Role::Reader),
             Self::Leases(_) => Need::Read(KeyRange::all()),
@@ -80,6 +95,9 @@ impl ReadOp {
             | Self::Lease(..)
             | Self::LeaseTime(_)
             | Self::Leases(_)
+            | Self::Ttl(_)
+            | Self::Queues(_)
+            | Self::QueueItems(..)
             | Self::Tokens => {}
         }
     }
@@ -129,7 +147,9 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         WriteOp::Put { key, return_previous, .. }
         | WriteOp::Update { key, return_previous, .. }
         | WriteOp::Delete { key, return_previous } => writes(key, *return_previous),
-        WriteOp::Append { key, .. } => writes(key, false),
+        WriteOp::Append { key, .. } | WriteOp::Touch { key, .. } => writes(key, false),
+        WriteOp::Expiring { op, .. } => add_write(op, all),
+        WriteOp::Queue { op, .. } => add_queue_write(op, all),
         WriteOp::CompareAndSwap { key, .. } | WriteOp::Increment { key, .. } => {
             writes(key, true);
         }
@@ -163,6 +183,18 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         }
         // A user can be given rights to any key, and a copy imports users.
         WriteOp::Users(_) | WriteOp::Copy(_) => all.extend(Need::for_cluster(Role::Admin)),
+    }
+}
+
+/// A write that adds an item to a queue also writes its counter.
+fn add_queue_write(op: &QueueOp, all: &mut Vec<Need>) {
+    all.push(Need::Queue(Role::Writer, op.queue.clone()));
+    if matches!(op.action, QueueAction::Put { .. }) {
+        all.push(Need::WriteKey(QueueKey::counter(&op.queue)));
+    }
+    if let Some(destination) = op.destination() {
+        let counter = Need::WriteKey(QueueKey::counter(&destination));
+        all.extend([Need::Queue(Role::Writer, destination), counter]);
     }
 }
 

@@ -25,8 +25,8 @@ pub struct Summary {
     pub sessions: u64,
     /// How many leases there are.
     pub leases: u64,
-    /// About how many bytes of memory the state takes: keys, values, cached replies, and a
-    /// fixed overhead for each item.
+    /// About how many bytes of memory the state takes: keys, values, cached replies, the index of
+    /// the queues, and a fixed overhead for each item.
     pub state_bytes: u64,
     /// The size that counts towards the quota: the total of `account`.
     pub size_bytes: u64,
@@ -130,7 +130,7 @@ impl<'a> Totals<'a> {
             keys: self.data.map().len() as u64,
             sessions: self.sessions.len(),
             leases: self.data.leases().len(),
-            state_bytes: self.tally().bytes,
+            state_bytes: self.tally().bytes + self.data.queues().bytes(),
             size_bytes: account.total(),
             account,
             reply_limit_bytes: self.sessions.reply_limit(),

@@ -17,7 +17,7 @@ use quorate_harness::{Cluster, TIMEOUT};
 use tokio::time::{sleep, timeout};
 
 use super::clients::{Carrier, Connection};
-use super::requests::{Failed, Request, Target};
+use super::requests::{Failed, Request, Target, overwrite};
 use super::rows::{Call, Protocol, Row};
 use super::store::{MEMORY, MIB, SHORT_HISTORY, Store, Values};
 
@@ -238,8 +238,11 @@ impl Case {
             connections.push(connect().await?);
         }
         for version in 1..=count {
-            let (key, value) = row.values.group(number, version).remove(0);
-            store.client.put(key, value).await.map_err(Failed::wrong)?;
+            store
+                .client
+                .call(overwrite(row, number, version), None)
+                .await
+                .map_err(Failed::wrong)?;
             tally.overwrites.update(|it| it + 1);
             let (request, unknown) = (request(number, version), tally.unknown.get());
             let turn = version % connections.len();

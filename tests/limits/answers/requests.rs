@@ -8,7 +8,8 @@ use quorate_etcd::messages as etcd;
 use quorate_harness::grpc::{self, Grpc, Status, entry};
 use quorate_harness::ops::put;
 use quorate_protocol::wire::client::{
-    Delete, DeleteRange, Get, KeyRange, KeyValue, LeaseOp, Op, Put, Range, Resolved, Success,
+    Delete, DeleteRange, Get, KeyRange, KeyValue, LeaseOp, Op, Put, QueueAction, QueueItem,
+    QueueItems, QueueKey, QueueOp, QueuePart, Queues, Range, Resolved, Retries, Success,
     Transaction, Watch, WatchOp, Watched,
 };
 use serde::Serialize;
@@ -196,13 +197,18 @@ fn expected(Row { call, values, .. }: Row, Target { group, version, .. }: Target
         Call::Leases => return named((1..=LEASES).map(lease_name)),
         Call::Tokens => return named((0..TOKENS).flat_map(|it| token(it).grant.prefixes)),
         Call::Role => return named((0..NAMES).map(permitted)),
-        Call::Roles | Call::User | Call::Users => return named((0..NAMES).map(long_name)),
+        Call::Take | Call::QueueItems => entries[0].0.clear(),
+        Call::Roles | Call::User | Call::Users | Call::Queues => {
+            return named((0..NAMES).map(long_name));
+        }
         _ => {}
     }
     entries
 }
 
-fn native(call: Call, key: Bytes, prefix: Bytes, Target { revision, session, .. }: Target) -> Op {
+fn native(call: Call, key: Bytes, prefix: Bytes, target: Target) -> Op {
+    let Target { revision, session, group, .. } = target;
+    let queue = group.to_string();
     let keys = KeyRange::Prefix(prefix.clone());
     let range = Op::Range(Range { revision, ..Range::of(keys.clone()) });
     let txn = |success| Op::Transaction(Transaction { success, ..Transaction::default() });
@@ -219,12 +225,38 @@ fn native(call: Call, key: Bytes, prefix: Bytes, Target { revision, session, .. 
             let watch = Watch { from_revision: 2, ..Watch::of(Watched::Prefix(prefix)) };
             Op::Watch(WatchOp::Begin(watch.into()))
         }
+        Call::Take => {
+            let action = QueueAction::Take { ttl_ms: 3_600_000, retries: Retries::default() };
+            QueueOp { queue, action }.into()
+        }
+        Call::QueueItems => {
+            Op::QueueItems(QueueItems { queue, values: true, ..Default::default() })
+        }
+        Call::Queues => Op::Queues(Queues::Page { prefix: String::new(), after: None }),
         Call::Resolve => Op::Resolve { session, id: 1 },
         Call::LeaseKeys => Op::Lease(LeaseOp::Info(LEASE)),
         Call::Leases => Op::Lease(LeaseOp::List(0)),
         Call::Tokens => Op::Tokens,
         _ => panic!("{call:?} is not a native operation"),
     }
+}
+
+/// The write that gives a group its next value. A queue's item also loses its claim.
+pub(super) fn overwrite(row: Row, group: usize, version: usize) -> Op {
+    let (key, value) = row.values.group(group, version).remove(0);
+    if !matches!(row.call, Call::Take | Call::QueueItems) {
+        return Op::Put(Put { key, value, ..Put::default() });
+    }
+    let key = |part| QueueKey { queue: &group.to_string(), number: 1, part }.to_bytes();
+    let success = vec![
+        Op::Delete(Delete { key: key(QueuePart::Claim), return_previous: false }),
+        Op::Put(Put { key: key(QueuePart::Item), value, ..Put::default() }),
+    ];
+    Op::Transaction(Transaction { success, ..Transaction::default() })
+}
+
+fn values_of(items: impl IntoIterator<Item = QueueItem>) -> Entries {
+    items.into_iter().map(|item| (Bytes::new(), item.value.unwrap_or_default())).collect()
 }
 
 pub(super) fn pairs(entries: impl IntoIterator<Item = KeyValue>) -> Entries {
@@ -245,6 +277,9 @@ pub(super) fn entries_of(success: Success) -> Entries {
             Resolved::Executed(Ok(success)) => entries_of(success),
             _ => Entries::new(),
         },
+        Success::Queue { item, .. } => values_of(item.map(|item| *item)),
+        Success::QueueItems { items, .. } => values_of(items),
+        Success::Queues { queues, .. } => named(queues.into_iter().map(|it| it.name)),
         Success::Lease(lease) => named(lease.keys.into_iter().flatten()),
         Success::Leases(leases) => named(leases.iter().map(|it| lease_name(it.lease))),
         Success::Tokens(all) => named(all.tokens.into_iter().flat_map(|it| it.grant.prefixes)),

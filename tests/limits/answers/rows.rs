@@ -37,6 +37,10 @@ pub(super) enum Call {
     Put,
     Delete,
     DeleteRange,
+    /// This and the next read the item of a queue, which has the group's value.
+    Take,
+    QueueItems,
+    Queues,
     /// From the first revision.
     Watch,
     Leader,
@@ -59,8 +63,8 @@ pub(super) enum Call {
 impl Call {
     /// Whether each execution takes a revision.
     pub(super) fn changes_keys(self) -> bool {
-        use Call::{Delete, DeleteRange, LongWriteTxn, Put, WriteTxn};
-        matches!(self, WriteTxn | LongWriteTxn | Put | Delete | DeleteRange)
+        use Call::{Delete, DeleteRange, LongWriteTxn, Put, Take, WriteTxn};
+        matches!(self, WriteTxn | LongWriteTxn | Put | Delete | DeleteRange | Take)
     }
 
     /// Whether a session can keep its reply.
@@ -105,6 +109,8 @@ const TABLE: &[(Values, Call, &[Protocol])] = &[
     (Overwritten, Call::Delete, &[Native]),
     (Overwritten, Call::DeleteRange, &[Native, Grpc, Json]),
     (Overwritten, Call::WriteTxn, &[Grpc]),
+    (Overwritten, Call::Take, &[Native]),
+    (Overwritten, Call::QueueItems, &[Native]),
     (Old, Call::Range, &[Grpc, Http, Native]),
     (Old, Call::Get, &[Http, Native]),
     (Old, Call::LongRange, &[Json, Grpc]),
@@ -129,11 +135,13 @@ const TABLE: &[(Values, Call, &[Protocol])] = &[
     (Records, Call::Roles, &[Grpc]),
     (Records, Call::User, &[Grpc]),
     (Records, Call::Users, &[Grpc]),
+    (Records, Call::Queues, &[Native]),
 ];
 
 /// The operations whose answers do not grow with what clients store.
 const SHORT_OPERATIONS: &str = "hello ping bye append increment compact status members unwatch
     lease_grant lease_keep_alive lease_revoke lease_end_when_empty token_create token_revoke access
+    touch ttl queue_put queue_acknowledge queue_give_back queue_retry queue_remove
     token_grant token_rotate
     add_member promote_member remove_member move_member transfer_leadership snapshot";
 

@@ -15,7 +15,7 @@ use quorate_harness::grpc::Grpc;
 use quorate_harness::raw::{Socket, allow_open_files};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{
-    AccessOp, CompareAndSwap, Expect, Grant, LeaseOp, Op, Put, Role, Token,
+    AccessOp, CompareAndSwap, Expect, Grant, LeaseOp, Op, Put, QueueAction, QueueOp, Role, Token,
 };
 
 use crate::{STEADY, quorate};
@@ -48,7 +48,7 @@ pub(super) enum Values {
     /// Entries that take far more memory than their keys and values.
     Tiny,
     LongKeys,
-    /// Leases, tokens, roles, users, and a reply that a session keeps.
+    /// Leases, tokens, roles, users, queues, and a reply that a session keeps.
     Records,
 }
 
@@ -221,6 +221,12 @@ impl Store {
         self.call_all((LEASE + 1..=LEASES).map(grant), 500).await;
         let create = |it| Op::Access(AccessOp::Create { token: token(it), hash: [it; 32] });
         self.call_all((0..TOKENS).map(create), 100).await;
+        let action = || QueueAction::Put { value: Bytes::new(), delay_ms: 0 };
+        self.call_all(
+            (0..NAMES).map(|it| QueueOp { queue: long_name(it), action: action() }.into()),
+            100,
+        )
+        .await;
         let leader = self.cluster.leader().await;
         let node = Grpc::at(self.cluster.endpoint(leader)).await;
         let names = || (0..NAMES).map(long_name);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate::cli::data::txn::parse::transaction;
 use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload, StoreId, Term};
-use quorate_protocol::wire::client::Op;
+use quorate_protocol::wire::client::{Op, QueueAction, QueueOp, Retries};
 use quorate_state::kv::users::{RoleChange, UserChange, UserOp};
 use quorate_state::kv::{Command, Retention, StateMachine, WriteOp};
 
@@ -62,6 +62,10 @@ fn writes() -> Vec<WriteOp> {
         return_previous: true,
         lease,
     };
+    let on_queue = |action| WriteOp::Queue {
+        op: Box::new(QueueOp { queue: "q".to_owned(), action }),
+        unix_ms: 12_000,
+    };
     let nested = Op::Transaction(transaction(TXN_AS_JSON).expect("it is valid"));
     vec![
         WriteOp::GrantLease { lease: 7, ttl_ms: 9_000 },
@@ -79,5 +83,10 @@ fn writes() -> Vec<WriteOp> {
         WriteOp::Append { key: "e".into(), value: vec![b'e'; 300].into() },
         WriteOp::Append { key: "e".into(), value: "f".into() },
         WriteOp::Append { key: "e".into(), value: "g".into() },
+        WriteOp::Expiring { op: Box::new(put("f", 0)), ttl_ms: 9_000 },
+        WriteOp::Touch { key: "f".into(), ttl_ms: None },
+        on_queue(QueueAction::Put { value: "1".into(), delay_ms: 0 }),
+        on_queue(QueueAction::Put { value: "2".into(), delay_ms: 5_000 }),
+        on_queue(QueueAction::Take { ttl_ms: 9_000, retries: Retries::default() }),
     ]
 }

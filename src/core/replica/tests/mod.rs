@@ -2,6 +2,7 @@
 
 mod assertions;
 mod published;
+mod queues;
 mod throttling;
 
 use super::*;

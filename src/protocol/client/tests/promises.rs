@@ -192,6 +192,12 @@ impl World {
             | Op::Lease(_)
             | Op::Resolve { .. }
             | Op::Compact { .. }
+            | Op::Queue(_)
+            | Op::Queues(_)
+            | Op::QueueItems(_)
+            | Op::Expiring { .. }
+            | Op::Touch { .. }
+            | Op::Ttl { .. }
             | Op::Watch(_)
             | Op::Tokens
             | Op::Access(_)

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use super::rights::shown;
 use super::{Leader, Success};
 
 /// The prefix of the message of a refusal for lack of space. It is part of the protocol.
@@ -38,7 +39,7 @@ pub struct Failure {
     pub message: String,
     /// The leader, if the node knows it.
     pub leader: Option<Leader>,
-    /// With `compacted`: the oldest revision kept.
+    /// With `compacted`: the oldest revision kept. With `not_found`: the fence of a lost claim.
     pub revision: Option<u64>,
 }
 
@@ -60,6 +61,23 @@ impl Failure {
     pub fn is_out_of_space(&self) -> bool {
         matches!(self.code, ErrorCode::Overloaded | ErrorCode::TooLarge)
             && self.message.starts_with(OUT_OF_SPACE)
+    }
+
+    /// The failure of a write that needs a claim which has ended.
+    #[must_use]
+    pub fn lost_claim(queue: &str, number: u64, fence: u64) -> Self {
+        let message = format!(
+            "the claim on item {number} of the queue {} has ended, and another worker may have \
+             the item",
+            shown(queue.as_bytes())
+        );
+        Self { revision: Some(fence), ..Self::new(ErrorCode::NotFound, message) }
+    }
+
+    /// Whether this is a [lost claim](Self::lost_claim). No other `not_found` has a revision.
+    #[must_use]
+    pub fn is_lost_claim(&self) -> bool {
+        self.code == ErrorCode::NotFound && self.revision.is_some()
     }
 
     /// Adapts this failure for a websocket without a session. A client may resend a write after

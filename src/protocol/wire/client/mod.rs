@@ -15,9 +15,12 @@ pub mod argument_names;
 mod conveniences;
 mod decode;
 mod encode;
+mod expiring;
 mod failure;
 mod lease;
 mod op;
+mod queue;
+mod queue_keys;
 mod range;
 mod replies;
 pub mod rights;
@@ -30,11 +33,16 @@ pub use access::{AccessOp, Grant, Mode, Role, Token, TokenHash, Tokens};
 pub use admin::Admin;
 pub use decode::{Decoded, Malformed, Requests};
 pub use encode::{
-    encode_answer, encode_event, encode_hello_answer, encode_progress, encode_reply,
-    encode_request, encode_result, encode_watch_answer,
+    encode_answer, encode_event, encode_hello_answer, encode_progress, encode_queue_item,
+    encode_reply, encode_request, encode_result, encode_watch_answer,
 };
+pub use expiring::Expiring;
 pub use failure::{ErrorCode, Failure, OpResult, REFUSAL_BYTES, shortened};
 pub use lease::{Lease, LeaseOp, Resolved};
+pub use queue::{
+    ItemState, Origin, QueueAction, QueueCounts, QueueItem, QueueItems, QueueOp, Queues, Retries,
+};
+pub use queue_keys::{QueueKey, QueuePart};
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, store_of_reply};
 pub use status::{
@@ -152,6 +160,31 @@ pub enum Op {
     DeleteRange(DeleteRange),
     /// Checks conditions, and then atomically runs one of two lists of operations.
     Transaction(Transaction),
+    /// Writes a key, and gives it a time to live.
+    Expiring {
+        /// The write, which gives the operation its name.
+        write: Expiring,
+        /// The time to live, in milliseconds.
+        ttl_ms: u64,
+    },
+    /// Starts a key's time to live again. Its result is that of a put.
+    Touch {
+        /// The key.
+        key: Bytes,
+        /// The new time to live, in milliseconds. `None` keeps the present one.
+        ttl_ms: Option<u64>,
+    },
+    /// Reads how long a key has left. Its result is the key's lease, or lease 0.
+    Ttl {
+        /// The key.
+        key: Bytes,
+    },
+    /// Writes to a queue.
+    Queue(Box<QueueOp>),
+    /// Counts the items of queues.
+    Queues(Queues),
+    /// Lists the items of a queue.
+    QueueItems(QueueItems),
     /// Grants, renews, revokes, describes or lists leases.
     Lease(LeaseOp),
     /// Reports the outcome of a write. If the write has not been executed, it never will be.
@@ -423,7 +456,42 @@ pub enum Success {
         /// The result of each operation in the branch that ran.
         results: Vec<Success>,
     },
-    /// The result of `lease_grant`, `lease_keep_alive` and `lease_info`.
+    /// The result of a write to a queue.
+    Queue {
+        /// The store's revision after the write.
+        revision: u64,
+        /// The log index of the write.
+        index: u64,
+        /// The item afterwards, or `None` if there was no such item.
+        item: Option<Box<QueueItem>>,
+        /// How many items the write has moved to the queue for dead items.
+        dead: u64,
+        /// Whether a take has stopped before it reached a ready item, and should be sent again.
+        more: bool,
+    },
+    /// The result of `queues`.
+    Queues {
+        /// The store's revision at the read.
+        revision: u64,
+        /// The applied index at the read.
+        index: u64,
+        /// The queues, in the order of their names.
+        queues: Vec<QueueCounts>,
+        /// Whether further queues follow.
+        more: bool,
+    },
+    /// The result of `queue_items`.
+    QueueItems {
+        /// The store's revision at the read.
+        revision: u64,
+        /// The applied index at the read.
+        index: u64,
+        /// The items, in the order of their numbers.
+        items: Vec<QueueItem>,
+        /// Whether further items follow.
+        more: bool,
+    },
+    /// The result of `lease_grant`, `lease_keep_alive`, `lease_info` and `ttl`.
     Lease(Lease),
     /// The result of `leases`.
     Leases(Vec<Lease>),

@@ -41,18 +41,31 @@
 
 use bytes::Bytes;
 
-use super::{AccessOp, Admin, Consistency, ErrorCode, LeaseOp, Op, WatchOp};
+use super::{
+    AccessOp, Admin, Consistency, ErrorCode, Expiring, LeaseOp, Op, QueueAction, QueueOp, WatchOp,
+};
 
 macro_rules! names {
-    ($($op:pat => $name:literal,)*) => {
+    ($($op:pat => $name:literal,)* @queue $($action:pat => $on_queue:literal,)*) => {
         impl Op {
             /// The wire names of all operations in this version.
-            pub const NAMES: &[&str] = &[$($name,)*];
+            pub const NAMES: &[&str] = &[$($name,)* $($on_queue,)*];
 
             /// The operation's name on the wire.
             #[must_use]
             pub fn name(&self) -> &'static str {
-                match self { $($op => $name,)* }
+                match self {
+                    $($op => $name,)*
+                    Op::Queue(op) => op.name(),
+                }
+            }
+        }
+
+        impl QueueOp {
+            /// The operation's name on the wire.
+            #[must_use]
+            pub fn name(&self) -> &'static str {
+                match self.action { $($action => $on_queue,)* }
             }
         }
     };
@@ -62,12 +75,13 @@ names! {
     Op::Hello(_) => "hello",
     Op::Ping => "ping",
     Op::Bye => "bye",
-    Op::Put(_) => "put",
+    Op::Put(_) | Op::Expiring { write: Expiring::Put(_), .. } => "put",
     Op::Append(_) => "append",
     Op::Get(_) => "get",
     Op::Delete(_) => "delete",
-    Op::CompareAndSwap(_) => "compare_and_swap",
-    Op::Increment(_) => "increment",
+    Op::CompareAndSwap(_) | Op::Expiring { write: Expiring::CompareAndSwap(_), .. }
+        => "compare_and_swap",
+    Op::Increment(_) | Op::Expiring { write: Expiring::Increment(_), .. } => "increment",
     Op::Range(_) => "range",
     Op::DeleteRange(_) => "delete_range",
     Op::Transaction(_) => "transaction",
@@ -95,6 +109,17 @@ names! {
     Op::Access(AccessOp::Set(_)) => "access",
     Op::Watch(WatchOp::Begin(_)) => "watch",
     Op::Watch(WatchOp::End(_)) => "unwatch",
+    Op::Touch { .. } => "touch",
+    Op::Ttl { .. } => "ttl",
+    Op::Queues(_) => "queues",
+    Op::QueueItems(_) => "queue_items",
+    @queue
+    QueueAction::Put { .. } => "queue_put",
+    QueueAction::Take { .. } => "queue_take",
+    QueueAction::Acknowledge { .. } => "queue_acknowledge",
+    QueueAction::GiveBack { .. } => "queue_give_back",
+    QueueAction::Retry { .. } => "queue_retry",
+    QueueAction::Remove { .. } => "queue_remove",
 }
 
 impl Op {
@@ -110,6 +135,9 @@ impl Op {
             | Op::Increment(_)
             | Op::DeleteRange(_)
             | Op::Transaction(_)
+            | Op::Expiring { .. }
+            | Op::Touch { .. }
+            | Op::Queue(_)
             | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
             | Op::Compact { .. }
             | Op::Access(_) => true,
@@ -118,6 +146,9 @@ impl Op {
             | Op::Bye
             | Op::Get(_)
             | Op::Range(_)
+            | Op::Ttl { .. }
+            | Op::Queues(_)
+            | Op::QueueItems(_)
             | Op::Lease(LeaseOp::KeepAlive(_) | LeaseOp::Info(_) | LeaseOp::List(_))
             | Op::Resolve { .. }
             | Op::Status
@@ -145,6 +176,9 @@ impl Op {
             Op::Delete(delete) => Some(&delete.key),
             Op::CompareAndSwap(swap) => Some(&swap.key),
             Op::Increment(increment) => Some(&increment.key),
+            Op::Expiring { write, .. } => Some(write.key()),
+            Op::Touch { key, .. } | Op::Ttl { key } => Some(key),
+            Op::Queue(_) | Op::Queues(_) | Op::QueueItems(_) => None,
             Op::Range(_) | Op::DeleteRange(_) | Op::Transaction(_) => None,
             Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members | Op::Admin(_) => None,
             Op::Watch(_) | Op::Lease(_) | Op::Resolve { .. } | Op::Compact { .. } => None,
@@ -159,6 +193,9 @@ impl Op {
             Op::Put(put) => Some(&put.value),
             Op::Append(append) => Some(&append.value),
             Op::CompareAndSwap(swap) => swap.value.as_ref(),
+            Op::Expiring { write, .. } => write.value(),
+            Op::Touch { .. } | Op::Ttl { .. } => None,
+            Op::Queue(_) | Op::Queues(_) | Op::QueueItems(_) => None,
             Op::Get(_) | Op::Delete(_) | Op::Increment(_) => None,
             Op::Range(_) | Op::DeleteRange(_) | Op::Transaction(_) => None,
             Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members | Op::Admin(_) => None,

@@ -140,6 +140,9 @@ impl Success {
             | Success::Range { revision, index, .. }
             | Success::DeleteRange { revision, index, .. }
             | Success::Transaction { revision, index, .. }
+            | Success::Queue { revision, index, .. }
+            | Success::Queues { revision, index, .. }
+            | Success::QueueItems { revision, index, .. }
             | Success::Compact { revision, index, .. } => Some((*revision, *index)),
             Success::Hello(_)
             | Success::Empty
@@ -164,6 +167,9 @@ impl Success {
             | Success::Increment { revision, .. }
             | Success::Range { revision, .. }
             | Success::DeleteRange { revision, .. }
+            | Success::Queue { revision, .. }
+            | Success::Queues { revision, .. }
+            | Success::QueueItems { revision, .. }
             | Success::Compact { revision, .. } => *revision = to,
             Success::Transaction { revision, results, .. } => {
                 *revision = to;

@@ -6,7 +6,10 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
 use super::*;
-use crate::wire::client::{Relay, Token};
+use crate::wire::client::{
+    Expiring, ItemState, Origin, QueueAction, QueueCounts, QueueItem, QueueItems, QueueOp, Queues,
+    Relay, Retries, Token,
+};
 
 fn blob(min: usize) -> impl Strategy<Value = Bytes> {
     prop::collection::vec(any::<u8>(), min..300).prop_map(Bytes::from)
@@ -27,7 +30,7 @@ fn hello() -> impl Strategy<Value = Op> {
     )
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn plain_op() -> impl Strategy<Value = Op> {
     let hello = hello();
     let put = (blob(1), blob(0), any::<bool>(), any::<u64>()).prop_map(
         |(key, value, return_previous, lease)| Op::Put(Put { key, value, lease, return_previous }),
@@ -85,6 +88,89 @@ fn op() -> impl Strategy<Value = Op> {
     let plain = prop_oneof![plain, admin.prop_map(Op::Admin), watch().prop_map(Op::Watch)];
     let plain = prop_oneof![6 => plain, 2 => lease().prop_map(Op::Lease), 1 => later(), 1 => access().prop_map(Op::Access)];
     prop_oneof![hello, put, append, get, delete, swap, increment, plain, range, transaction()]
+}
+
+fn op() -> impl Strategy<Value = Op> {
+    let with_ttl = (plain_op(), 1_000..1u64 << 40).prop_map(|(op, ttl_ms)| match op {
+        Op::Put(put) => Op::Expiring { write: Expiring::Put(Put { lease: 0, ..put }), ttl_ms },
+        Op::Increment(it) => Op::Expiring { write: Expiring::Increment(it), ttl_ms },
+        Op::CompareAndSwap(it) if it.value.is_some() => {
+            Op::Expiring { write: Expiring::CompareAndSwap(it), ttl_ms }
+        }
+        Op::Get(get) => Op::Ttl { key: get.key },
+        Op::Delete(it) => Op::Touch { key: it.key, ttl_ms: it.return_previous.then_some(ttl_ms) },
+        other => other,
+    });
+    prop_oneof![6 => plain_op(), 3 => with_ttl, 1 => on_queue()]
+}
+
+fn on_queue() -> impl Strategy<Value = Op> {
+    let numbers = (1_000..1u64 << 40, any::<u64>(), any::<[bool; 3]>());
+    ("[a-zé/]{1,9}", 0..9, numbers, blob(0)).prop_map(|(queue, kind, numbers, value)| {
+        let (time_ms, number, [first, second, third]) = numbers;
+        let text = third.then(|| "é ".to_owned());
+        let retries = Retries {
+            delay_ms: first.then_some(time_ms - 1_000),
+            max_attempts: second.then_some(3),
+            dead: text.clone().filter(|_| second),
+        };
+        let action = match kind {
+            0 => QueueAction::Put { value, delay_ms: if first { time_ms } else { 0 } },
+            1 => QueueAction::Take {
+                ttl_ms: if third { time_ms } else { QueueOp::DEFAULT_TTL_MS },
+                retries,
+            },
+            2 => QueueAction::Acknowledge { number, fence: time_ms },
+            3 => QueueAction::GiveBack {
+                number,
+                fence: time_ms,
+                error: text,
+                untried: first,
+                retries,
+            },
+            4 => QueueAction::Retry { number, to: text },
+            5 => QueueAction::Remove { number, force: first },
+            6 => return Op::Queues(Queues::Named(queue)),
+            7 => {
+                return Op::Queues(Queues::Page {
+                    prefix: if first { queue } else { String::new() },
+                    after: text,
+                });
+            }
+            _ => {
+                let state = first.then_some(ItemState::Delayed);
+                return Op::QueueItems(QueueItems {
+                    queue,
+                    state,
+                    after: number,
+                    limit: time_ms,
+                    values: second,
+                });
+            }
+        };
+        QueueOp { queue, action }.into()
+    })
+}
+
+/// Builds an item with all fields, or with the fewest.
+fn queue_item(number: u64, entry: Option<KeyValue>) -> QueueItem {
+    let Some(entry) = entry else { return QueueItem { number, ..QueueItem::default() } };
+    QueueItem {
+        number,
+        state: ItemState::Taken,
+        attempts: entry.version,
+        due_ms: entry.mod_revision,
+        fence: entry.create_revision,
+        lease: entry.lease,
+        error: Some("é".to_owned()),
+        origin: Some(Origin { queue: "a".to_owned(), number, attempts: 3 }),
+        value: Some(entry.value),
+    }
+}
+
+fn queue_written([revision, index, count]: [u64; 3], entry: Option<KeyValue>) -> Success {
+    let item = (count % 3 != 0).then(|| Box::new(queue_item(count, entry)));
+    Success::Queue { revision, index, item, dead: count % 5, more: count % 2 == 0 }
 }
 
 fn lease() -> impl Strategy<Value = LeaseOp> {
@@ -167,7 +253,7 @@ fn leased(op: &LeaseOp, [revision, index, count]: [u64; 3], entry: Option<&KeyVa
 fn resolved([revision, index, count]: [u64; 3], entry: Option<KeyValue>) -> Resolved {
     let previous = entry.clone().map(Some);
     let all: Vec<KeyValue> = entry.clone().into_iter().collect();
-    let done = match count % 13 {
+    let done = match count % 14 {
         0 => return Resolved::NotExecuted,
         1 => return Resolved::Forgotten,
         2 => return Resolved::Executed(Err(Failure::new(ErrorCode::TooLarge, "long"))),
@@ -180,6 +266,7 @@ fn resolved([revision, index, count]: [u64; 3], entry: Option<KeyValue>) -> Reso
         9 => Success::Lease(Lease { lease: revision, ttl_ms: index, ..Lease::default() }),
         10 => Success::Compact { revision, index, oldest: count },
         11 => Success::Empty,
+        12 => queue_written([revision, index, count / 14], entry),
         _ => {
             let range =
                 Success::Range { revision, index, entries: all, count, more: count % 2 == 0 };
@@ -331,19 +418,46 @@ fn outcome() -> impl Strategy<Value = (Op, Success)> {
             let success = match &op {
                 Op::Hello(_) => Success::Hello(welcome),
                 Op::Ping | Op::Bye => Success::Empty,
-                Op::Put(_) => Success::Put { revision, index, previous },
+                Op::Put(_) | Op::Expiring { write: Expiring::Put(_), .. } => {
+                    Success::Put { revision, index, previous }
+                }
+                Op::Ttl { .. } => Success::Lease(Lease {
+                    lease: revision,
+                    ttl_ms: index,
+                    left_ms: with.then_some(count),
+                    keys: None,
+                }),
+                Op::Queue(_) => queue_written([revision, index, count], entry),
+                Op::Queues(_) => {
+                    let queue = QueueCounts {
+                        name: "é".to_owned(),
+                        ready: count,
+                        ..QueueCounts::default()
+                    };
+                    Success::Queues { revision, index, queues: vec![queue], more: with }
+                }
+                Op::QueueItems(_) => Success::QueueItems {
+                    revision,
+                    index,
+                    items: vec![queue_item(count, entry)],
+                    more: with,
+                },
                 Op::Append(_) => Success::Append { revision, index, length: count },
                 Op::Get(_) => Success::Get { revision, index, entry },
                 Op::Delete(_) => Success::Delete { revision, index, deleted: count, previous },
-                Op::CompareAndSwap(_) => {
+                Op::CompareAndSwap(_) | Op::Expiring { write: Expiring::CompareAndSwap(_), .. } => {
                     Success::CompareAndSwap { revision, index, swapped, entry }
                 }
-                Op::Increment(_) => Success::Increment { revision, index, number },
+                Op::Increment(_) | Op::Expiring { write: Expiring::Increment(_), .. } => {
+                    Success::Increment { revision, index, number }
+                }
                 Op::Range(_) | Op::DeleteRange(_) | Op::Transaction(_) => {
                     given(&op, [revision, index, count], entry.as_ref())
                 }
                 Op::Tokens => Success::Tokens(tokens(count, entry.as_ref())),
-                Op::Access(_) => Success::Put { revision, index, previous: None },
+                Op::Access(_) | Op::Touch { .. } => {
+                    Success::Put { revision, index, previous: None }
+                }
                 Op::Status => status,
                 Op::Lease(op) => leased(op, [revision, index, count], entry.as_ref()),
                 Op::Resolve { .. } => {
@@ -391,7 +505,7 @@ fn nearly() -> impl Strategy<Value = Vec<u8>> {
 fn every_name_is_read_as_its_own_operation() {
     let mut runner = TestRunner::deterministic();
     let mut read = BTreeSet::new();
-    for _ in 0..3_000 {
+    for _ in 0..6_000 {
         let op = op().new_tree(&mut runner).expect("no operation is rejected for ever").current();
         let id = u64::from(!matches!(op, Op::Hello(_)));
         let decoded = decode(|out| encode_request(out, id, &op, 0));

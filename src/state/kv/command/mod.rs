@@ -96,6 +96,12 @@ pub enum Command {
         /// The leader's wall clock, in milliseconds since 1970.
         unix_ms: u64,
     },
+    /// Makes delayed items of queues ready, up to a bound.
+    #[serde(rename = "e")]
+    Due {
+        /// The items up to this time are due. It is the leader's wall clock, in milliseconds since 1970.
+        unix_ms: u64,
+    },
     /// Limits the total size of the replies that all sessions keep. Beyond the limit, the session
     /// that keeps the most forgets its oldest replies.
     #[serde(rename = "b")]
@@ -227,6 +233,9 @@ impl Command {
             | WriteOp::Users(_)
             | WriteOp::Copy(_)
             | WriteOp::SetQuota { .. }
+            | WriteOp::Queue { .. }
+            | WriteOp::Expiring { .. }
+            | WriteOp::Touch { .. }
             | WriteOp::Compact { .. } => return false,
         };
         pack::map(out, 1);
@@ -317,6 +326,7 @@ impl Command {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::Due { .. }
             | Command::LimitReplies { .. }
             | Command::Resolve { .. }
             | Command::Clock { .. } => None,
@@ -335,10 +345,11 @@ impl Command {
         if let Command::By { token, .. } = self { TokenId::new(*token) } else { None }
     }
 
-    /// Whether the command may grant a lease.
+    /// Whether the command may grant a lease, other than for a claim. No shortage of leases may keep a
+    /// queue from being drained.
     #[must_use]
     pub fn grants_lease(&self) -> bool {
-        self.has_write(|op| matches!(op, WriteOp::GrantLease { .. }))
+        self.has_write(|op| matches!(op, WriteOp::GrantLease { .. } | WriteOp::Expiring { .. }))
     }
 
     /// Whether the command may append to a value.
@@ -369,6 +380,7 @@ impl Command {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::Due { .. }
             | Command::LimitReplies { .. }
             | Command::Clock { .. } => None,
         }
@@ -386,6 +398,7 @@ impl Command {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::Due { .. }
             | Command::LimitReplies { .. }
             | Command::Resolve { .. }
             | Command::Clock { .. } => 0,

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{
-    self, AccessOp, Compare, Expect, KeyRange, LeaseOp, Op, Range, Relation, Target,
+    self, AccessOp, Compare, Expect, KeyRange, LeaseOp, Op, QueueOp, Range, Relation, Target,
 };
 use serde::{Deserialize, Serialize};
 
@@ -127,6 +127,30 @@ pub enum WriteOp {
         /// The limit; 0 removes it.
         bytes: u64,
     },
+    /// A put, a swap or an increment that gives its key a lease of its own.
+    #[serde(rename = "x")]
+    Expiring {
+        /// The write.
+        op: Box<WriteOp>,
+        /// The lease's time to live, in milliseconds.
+        ttl_ms: u64,
+    },
+    /// Moves a key to a new lease of its own.
+    #[serde(rename = "h")]
+    Touch {
+        /// The key.
+        key: Bytes,
+        /// The time to live, in milliseconds. `None` takes that of the key's present lease.
+        ttl_ms: Option<u64>,
+    },
+    /// Writes to a queue.
+    #[serde(rename = "w")]
+    Queue {
+        /// The write.
+        op: Box<QueueOp>,
+        /// The time from which a delay counts; see [`WriteOp::set_time`].
+        unix_ms: u64,
+    },
 }
 
 /// The log's encoding of the protocol's [`Expect`].
@@ -173,6 +197,11 @@ impl WriteOp {
             Op::Transaction(transaction) => {
                 WriteOp::Transaction(Box::new(Transaction::from_op(transaction)))
             }
+            Op::Expiring { write, ttl_ms } => {
+                WriteOp::Expiring { op: Box::new(Self::from_op(&write.plain())?), ttl_ms: *ttl_ms }
+            }
+            Op::Touch { key, ttl_ms } => WriteOp::Touch { key: key.clone(), ttl_ms: *ttl_ms },
+            Op::Queue(op) => WriteOp::Queue { op: op.clone(), unix_ms: 0 },
             Op::Lease(LeaseOp::Grant { lease, ttl_ms }) => {
                 WriteOp::GrantLease { lease: *lease, ttl_ms: *ttl_ms }
             }
@@ -185,6 +214,9 @@ impl WriteOp {
             | Op::Bye
             | Op::Get(_)
             | Op::Range(_)
+            | Op::Ttl { .. }
+            | Op::Queues(_)
+            | Op::QueueItems(_)
             | Op::Lease(_)
             | Op::Resolve { .. }
             | Op::Status
@@ -197,6 +229,20 @@ impl WriteOp {
         })
     }
 
+    /// Gives the writes to queues the time at which the node has received them, in milliseconds since
+    /// 1970. The clock is read only if there are such writes.
+    pub fn set_time(&mut self, clock: impl Fn() -> u64 + Copy) {
+        if let WriteOp::Queue { unix_ms, .. } = self {
+            *unix_ms = clock();
+        } else if let WriteOp::Transaction(transaction) = self {
+            for step in transaction.success.iter_mut().chain(&mut transaction.failure) {
+                if let Step::Write(op) = step {
+                    op.set_time(clock);
+                }
+            }
+        }
+    }
+
     /// The key, if this writes a single key.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
@@ -206,8 +252,11 @@ impl WriteOp {
             | WriteOp::Append { key, .. }
             | WriteOp::Delete { key, .. }
             | WriteOp::CompareAndSwap { key, .. }
+            | WriteOp::Touch { key, .. }
             | WriteOp::Increment { key, .. } => Some(key),
+            WriteOp::Expiring { op, .. } => op.key(),
             WriteOp::DeleteRange { .. }
+            | WriteOp::Queue { .. }
             | WriteOp::Transaction(_)
             | WriteOp::GrantLease { .. }
             | WriteOp::RevokeLease { .. }
@@ -240,7 +289,11 @@ impl WriteOp {
             WriteOp::Put { key, value, .. } | WriteOp::Append { key, value } => {
                 key.len() + value.len()
             }
-            WriteOp::Delete { key, .. } | WriteOp::Increment { key, .. } => key.len(),
+            WriteOp::Delete { key, .. }
+            | WriteOp::Increment { key, .. }
+            | WriteOp::Touch { key, .. } => key.len(),
+            WriteOp::Expiring { op, .. } => op.payload_bytes(),
+            WriteOp::Queue { op, .. } => op.payload_bytes(),
             WriteOp::GrantLease { .. }
             | WriteOp::RevokeLease { .. }
             | WriteOp::EndLeaseWhenEmpty { .. }

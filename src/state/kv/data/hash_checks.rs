@@ -40,6 +40,9 @@ impl<'a> HashChecks<'a> {
 
     /// Checks the key of a write, if it has one. An append checks the bytes that it hashes by itself.
     pub(in crate::kv) fn check_write(&self, op: &WriteOp) -> Result<(), Failure> {
+        if let WriteOp::Expiring { op, .. } = op {
+            return self.check_write(op);
+        }
         let reads_value = matches!(
             op,
             WriteOp::Increment { .. }

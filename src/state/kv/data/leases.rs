@@ -22,8 +22,10 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use quorate_protocol::types::{LeaseId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::fair_shares::Shares;
+use crate::kv::command::drawn;
 use crate::kv::digest::{self, Tally};
 use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
@@ -65,6 +67,8 @@ pub(in crate::kv) struct Leases {
     keys: OrdSet<(LeaseId, SmallBytes)>,
     /// The leases that end when they are empty, and have lost their last key in the current write.
     emptied: Vec<LeaseId>,
+    /// The leases that the current write has granted to single keys. A rollback ends them.
+    granted: Vec<LeaseId>,
     tally: Tally,
     /// How many leases were granted since the state was loaded.
     grants: u64,
@@ -206,6 +210,43 @@ impl Leases {
         Ok(Lease { lease: number.get(), ttl_ms, ..Lease::default() })
     }
 
+    /// An unused number for the lease of a key that is written at `revision`.
+    pub(in crate::kv) fn number_for(&self, key: &[u8], revision: u64) -> LeaseId {
+        let numbers = (0..).filter_map(|attempt| LeaseId::new(own_lease(key, revision, attempt)));
+        let mut unused = numbers.filter(|number| !self.map.contains_key(number));
+        unused.next().expect("there are more numbers than leases")
+    }
+
+    /// Creates the lease that a key was just attached to. It ends when it is empty.
+    pub(in crate::kv) fn grant_own(
+        &mut self,
+        number: LeaseId,
+        ttl_ms: u64,
+        changes: &mut Changes,
+    ) -> Result<(), Failure> {
+        self.grant(number, ttl_ms, changes)?;
+        self.granted.push(number);
+        self.end_when_empty(number, changes).map(drop)
+    }
+
+    /// Forgets what earlier writes have emptied and granted.
+    pub(in crate::kv) fn begin_write(&mut self) {
+        self.emptied = Vec::new();
+        self.granted.clear();
+    }
+
+    /// Undoes the grants of the current write, whose keys are restored.
+    pub(in crate::kv) fn roll_back(&mut self, changes: &mut Changes) {
+        while let Some(number) = self.granted.pop() {
+            self.end(number, changes);
+        }
+    }
+
+    /// Ends a lease after the current write, unless it has keys then.
+    pub(in crate::kv) fn end_if_empty(&mut self, number: LeaseId) {
+        self.emptied.push(number);
+    }
+
     /// Gives every lease its full time to live again. A restore needs this, because it resets the
     /// clock. Also clears `ends_when_empty`, as 0.8.0 does: all nodes must restore the same state.
     pub(in crate::kv) fn restart_all(&mut self) {
@@ -334,7 +375,7 @@ impl Leases {
     }
 
     /// Replaces the list of leases that have become empty.
-    pub(in crate::kv) fn set_emptied(&mut self, emptied: Vec<LeaseId>) {
+    pub(super) fn set_emptied(&mut self, emptied: Vec<LeaseId>) {
         self.emptied = emptied;
     }
 
@@ -511,6 +552,13 @@ fn time_left_ms(lease: &LeaseState, clock_ms: u64) -> u64 {
     }
 }
 
+/// The number of the lease that `key` gets for itself at `revision`. `attempt` counts the numbers that
+/// were in use already. Replicas must agree on it, so it must never change.
+#[must_use]
+pub fn own_lease(key: &[u8], revision: u64, attempt: u64) -> u64 {
+    drawn(xxh3_64_with_seed(key, revision ^ attempt.rotate_right(24)))
+}
+
 /// The lease that a request names. No lease has the number 0.
 pub(in crate::kv) fn named_lease(number: u64) -> Result<LeaseId, Failure> {
     LeaseId::new(number).ok_or_else(|| no_lease(number))
@@ -519,4 +567,8 @@ pub(in crate::kv) fn named_lease(number: u64) -> Result<LeaseId, Failure> {
 pub(in crate::kv) fn no_lease(number: u64) -> Failure {
     let message = format!("lease {number} does not exist, or has ended: grant a new one");
     Failure::new(ErrorCode::NotFound, message)
+}
+
+pub(in crate::kv) fn no_key() -> Failure {
+    Failure::new(ErrorCode::NotFound, "the key does not exist, or has expired")
 }

@@ -19,6 +19,7 @@ use super::history::Rewrite;
 use super::item::{FIRST_REVISION, Item};
 use super::key_map::small_bytes::SmallBytes;
 use super::key_map::{KeyMap, Slot};
+use super::queues::index::QueueIndex;
 use super::quotas::Quotas;
 use super::record;
 use super::space_accounting::key_bytes;
@@ -190,6 +191,10 @@ impl Data {
         &self.sums.quotas
     }
 
+    pub(super) fn queues(&self) -> &QueueIndex {
+        &self.sums.queues
+    }
+
     /// Sets the quotas of a state that is being loaded. Call this before loading its keys.
     pub(super) fn set_quotas(&mut self, quotas: Quotas) {
         self.sums.quotas = quotas;
@@ -271,7 +276,7 @@ impl Data {
 
     /// Adds a stored key to the tally without keeping it; see [`Outline`](super::Outline).
     pub(super) fn tally_only(&mut self, key: &[u8], item: &Item) {
-        self.sums.add(key, item);
+        self.sums.count(key, item);
     }
 
     /// Reserves memory for `keys` keys before a state is loaded.
@@ -305,8 +310,7 @@ impl Data {
             let next = item.rewritten(key, decide(Some(item))?, revision, new_lease);
             self.leases.reattach(key, item.lease, new_lease);
             changes.written(slot, item.mod_revision);
-            self.sums.add(key, &next);
-            self.sums.remove(key, item);
+            self.sums.replace(key, item, &next);
             let create_revision = next.create_revision;
             let version = next.version;
             let previous = std::mem::replace(item, next);
@@ -465,13 +469,14 @@ impl Data {
         self.sums.quotas.set(prefix, bytes, size)
     }
 
-    /// Checks the quotas of the keys that were written and exist now. `earlier` are the sums from
-    /// before those writes.
+    /// Checks the quotas of the keys that were written and exist now. `earlier` has the sizes
+    /// from before those writes. With `may_create`, new keys may use a reserve as overwrites do.
     pub(super) fn check_quotas(
         &mut self,
         undo_log: &[(SmallBytes, Option<Item>)],
-        earlier: &Sums,
+        earlier: &Quotas,
         has_appended: bool,
+        may_create: bool,
     ) -> Result<(), Failure> {
         if self.sums.quotas.is_empty() {
             return Ok(());
@@ -481,8 +486,8 @@ impl Data {
         let mut written =
             undo_log.iter().filter(|(key, _)| self.map.get(key).is_some() && seen.insert(key));
         written.try_for_each(|(key, before)| {
-            let is_overwrite = before.is_some() && !has_appended;
-            self.sums.quotas.check(key, &earlier.quotas, is_overwrite)
+            let is_overwrite = (before.is_some() || may_create) && !has_appended;
+            self.sums.quotas.check(key, earlier, is_overwrite)
         })
     }
 
@@ -536,16 +541,16 @@ impl Data {
             return;
         }
         let item = version.item();
-        self.sums.add(key, &item);
         if let Some((slot, key, current)) = self.map.get_mut(key) {
             self.leases.reattach(key, current.lease, item.lease);
-            self.sums.remove(key, current);
+            self.sums.replace(key, current, &item);
             changes.written(slot, current.mod_revision);
             let before = std::mem::replace(current, item);
             changes.history.written(key, current, Some(before));
         } else {
             let key = SmallBytes::copied(key);
             self.leases.reattach(&key, None, item.lease);
+            self.sums.add(&key, &item);
             changes.history.written(&key, &item, None);
             changes.written(self.map.insert(key, item), 0);
         }

@@ -29,12 +29,17 @@ pub(in crate::kv) fn success_bytes(success: &Success) -> u64 {
         Success::Range { entries, .. } => entries.iter().map(entry_bytes).sum(),
         Success::DeleteRange { previous, .. } => previous.iter().flatten().map(entry_bytes).sum(),
         Success::Transaction { results, .. } => results.iter().map(success_bytes).sum(),
+        Success::Queue { item, .. } => {
+            item.as_ref().map_or(0, |item| (item.payload_bytes() + ENTRY_BYTES) as u64)
+        }
         Success::Hello(_)
         | Success::Empty
         | Success::Append { .. }
         | Success::Increment { .. }
         | Success::Lease(_)
         | Success::Leases(_)
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Resolved(_)
         | Success::Compact { .. }
         | Success::Status(_)

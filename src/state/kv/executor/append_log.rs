@@ -79,6 +79,9 @@ fn for_each_entry(result: &mut Success, each: &mut impl FnMut(&mut KeyValue)) {
         | Success::Increment { .. }
         | Success::Lease(_)
         | Success::Leases(_)
+        | Success::Queue { .. }
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Resolved(_)
         | Success::Compact { .. }
         | Success::Status(_)

@@ -90,6 +90,9 @@ impl<'a> Authorizer<'a> {
             | WriteOp::Users(_)
             | WriteOp::Copy(_)
             | WriteOp::SetQuota { .. }
+            | WriteOp::Queue { .. }
+            | WriteOp::Expiring { .. }
+            | WriteOp::Touch { .. }
             | WriteOp::Compact { .. } => Ok(()),
         }
     }
@@ -130,6 +133,7 @@ impl<'a> Authorizer<'a> {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::Due { .. }
             | Command::LimitReplies { .. }
             | Command::By { .. } => false,
         };
@@ -171,6 +175,9 @@ fn is_checked_when_applied(op: &WriteOp) -> bool {
         | WriteOp::Users(_)
         | WriteOp::Copy(_)
         | WriteOp::EndLeaseWhenEmpty { .. }
+        | WriteOp::Queue { .. }
+        | WriteOp::Expiring { .. }
+        | WriteOp::Touch { .. }
         | WriteOp::SetQuota { .. } => true,
         WriteOp::Access(access) => match &**access {
             AccessOp::Create { token, .. } => token.grant.resources().next().is_some(),
@@ -240,7 +247,7 @@ fn may_use(
 mod tests {
     use bytes::Bytes;
     use quorate_protocol::wire::client::rights::ResourceKind;
-    use quorate_protocol::wire::client::{Expect, KeyRange, Token};
+    use quorate_protocol::wire::client::{Expect, KeyRange, QueueAction, QueueOp, Token};
 
     use super::*;
     use crate::kv::copy::{CopyOp, CopyStep};
@@ -284,6 +291,15 @@ mod tests {
             WriteOp::Copy(Box::new(CopyOp::Step(1, CopyStep::Keys(vec![])))),
             WriteOp::EndLeaseWhenEmpty { lease: 7 },
             WriteOp::SetQuota { prefix: key(), bytes: 1 },
+            WriteOp::Touch { key: key(), ttl_ms: None },
+            WriteOp::Expiring { op: Box::new(WriteOp::Increment { key: key(), by: 1 }), ttl_ms: 1 },
+            WriteOp::Queue {
+                op: Box::new(QueueOp {
+                    queue: "a".into(),
+                    action: QueueAction::Remove { number: 1, force: false },
+                }),
+                unix_ms: 0,
+            },
             token_for(ResourceKind::Lock.only("a").unwrap()),
             WriteOp::Transaction(Box::new(upfront)),
             transaction(vec![Step::WholeScan(scan)], vec![]),

@@ -3,15 +3,19 @@
 //! result, so replicas and versions need not agree on them.
 
 use quorate_protocol::types::LeaseId;
-use quorate_protocol::wire::client::{Expect, KeyRange, Target};
+use quorate_protocol::wire::client::{
+    Expect, KeyRange, QueueAction, QueueKey, QueueOp, QueuePart, Target,
+};
 
 use super::condition_results::reads_bytes;
+use super::queue_run::DUE_ITEMS;
 use crate::kv::command::Command;
 use crate::kv::command::write::{RangeCompare, Step, Transaction, WriteOp};
 use crate::kv::copy::{CopyOp, CopyStep};
 use crate::kv::data::leases::Leases;
 use crate::kv::item::Item;
 use crate::kv::key_map::KeyMap;
+use crate::kv::queues::index::QueueIndex;
 use crate::kv::read_budget::Allowance;
 use crate::kv::work::{BRIEF_WORK, KEY_WORK};
 
@@ -23,11 +27,16 @@ const LISTED_BYTES: u64 = 160;
 pub(in crate::kv) struct CostEstimate<'a> {
     map: &'a KeyMap<Item>,
     leases: &'a Leases,
+    queues: &'a QueueIndex,
 }
 
 impl<'a> CostEstimate<'a> {
-    pub(in crate::kv) fn new(map: &'a KeyMap<Item>, leases: &'a Leases) -> Self {
-        Self { map, leases }
+    pub(in crate::kv) fn new(
+        map: &'a KeyMap<Item>,
+        leases: &'a Leases,
+        queues: &'a QueueIndex,
+    ) -> Self {
+        Self { map, leases, queues }
     }
 
     pub(in crate::kv) fn work_of(&self, op: &WriteOp, most: u64) -> u64 {
@@ -58,6 +67,18 @@ impl<'a> CostEstimate<'a> {
                 self.visit(op, &allowance);
                 allowance.is_spent()
             }
+            Command::Due { unix_ms } => {
+                let allowance = Allowance::of(BRIEF_WORK);
+                for (due_ms, queue, number) in
+                    allowance.limit(self.queues.due(*unix_ms).take(DUE_ITEMS))
+                {
+                    self.visit_item(
+                        QueueKey { queue, number: *number, part: QueuePart::Delayed(*due_ms) },
+                        &allowance,
+                    );
+                }
+                allowance.is_spent()
+            }
             Command::Retain(_) | Command::LimitReplies { .. } => true,
             Command::OpenSession { .. }
             | Command::KeepAlive { .. }
@@ -78,6 +99,8 @@ impl<'a> CostEstimate<'a> {
         } else if let WriteOp::RevokeLease { lease } = op {
             let keys = LeaseId::new(*lease).map_or(0, |lease| self.leases.key_count(lease));
             allowance.spend(keys * KEY_WORK);
+        } else if let WriteOp::Queue { op, .. } = op {
+            self.visit_queue(op, allowance);
         } else if let WriteOp::Copy(op) = op {
             let is_brief =
                 matches!(**op, CopyOp::Step(_, CopyStep::Changes { .. } | CopyStep::Seen { .. }));
@@ -105,6 +128,32 @@ impl<'a> CostEstimate<'a> {
                 }
             }
         }
+    }
+
+    /// The items that a take moves out of its way are charged afterwards.
+    fn visit_queue(&self, QueueOp { queue, action }: &QueueOp, allowance: &Allowance) {
+        let number = match action {
+            QueueAction::Take { .. } => self.queues.ready(queue).next(),
+            QueueAction::GiveBack { number, .. } | QueueAction::Retry { number, .. } => {
+                Some(*number)
+            }
+            QueueAction::Put { .. }
+            | QueueAction::Acknowledge { .. }
+            | QueueAction::Remove { .. } => None,
+        };
+        if let Some(number) = number {
+            let delayed = self.queues.delays_of(queue, number).next().map(QueuePart::Delayed);
+            self.visit_item(
+                QueueKey { queue, number, part: delayed.unwrap_or(QueuePart::Item) },
+                allowance,
+            );
+        }
+    }
+
+    /// An item's value is hashed, and then copied or returned.
+    fn visit_item(&self, key: QueueKey<'_>, allowance: &Allowance) {
+        let length = self.map.get(&key.to_bytes()).map_or(0, |item| item.value.len() as u64);
+        allowance.spend(2 * (KEY_WORK + length));
     }
 
     fn visit_conditions(&self, transaction: &Transaction, allowance: &Allowance) {
@@ -177,8 +226,14 @@ impl WriteOp {
             || self.has_ranges()
     }
 
-    /// Whether it may hash or copy the value of its key.
+    /// Whether it may hash or copy a stored value, other than for its reply.
     fn reads_value(&self) -> bool {
+        if let Self::Expiring { op, .. } = self {
+            return op.reads_value();
+        }
+        if let Self::Queue { op, .. } = self {
+            return matches!(op.action, QueueAction::GiveBack { .. } | QueueAction::Retry { .. });
+        }
         matches!(
             self,
             Self::Append { .. }

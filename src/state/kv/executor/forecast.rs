@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::wire::client::KeyRange;
+use quorate_protocol::wire::client::{KeyRange, QueueAction, QueueKey, QueueOp, QueuePart};
 
 use super::condition_results::ConditionResults;
 use super::transaction_run::check_visits;
@@ -30,11 +30,48 @@ pub(super) struct Forecast<'a> {
     /// How many more keys the write's ranges may visit. Ranges may overlap, and a refusal must be
     /// cheap.
     visits: usize,
+    /// What the write's acknowledgements free, if it stores nothing without them.
+    drained: Drained,
+    /// How many claims the write has made.
+    claims: u64,
+}
+
+/// The items that a write acknowledges.
+#[derive(Clone, Copy, Default)]
+struct Drained {
+    items: u64,
+    /// Their claims are left out, because those may have needed no room.
+    bytes: u64,
+}
+
+impl Drained {
+    /// An acknowledgement that fails undoes its transaction. So if only its branch stores, that
+    /// branch can count on it, whatever the conditions are when it runs.
+    fn by(op: &WriteOp, data: &Data) -> Self {
+        let mut drained = Self::default();
+        let WriteOp::Transaction(transaction) = op else { return drained };
+        let gives_back = |op: &WriteOp| matches!(op, WriteOp::Queue { op, .. } if matches!(op.action, QueueAction::GiveBack { .. }));
+        let may_store = |step: &Step| matches!(step, Step::Write(op) if !gives_back(op));
+        if transaction.failure.iter().any(may_store) {
+            return drained;
+        }
+        for step in &transaction.success {
+            if let Step::Write(WriteOp::Queue { op, .. }) = step
+                && let QueueAction::Acknowledge { number, .. } = op.action
+            {
+                let key = QueueKey { queue: &op.queue, number, part: QueuePart::Item }.to_bytes();
+                drained.items += 1;
+                drained.bytes += data.value_length(&key).map_or(0, |it| key_bytes(&key, it));
+            }
+        }
+        drained
+    }
 }
 
 impl<'a> Forecast<'a> {
     /// What `op` would add now.
     pub(super) fn growth(data: &Data, op: &WriteOp) -> Growth {
+        let drained = Drained::by(op, data);
         let forecast = |is_certain| {
             let mut forecast = Forecast {
                 data,
@@ -42,6 +79,8 @@ impl<'a> Forecast<'a> {
                 other_bytes: 0,
                 stores_more: false,
                 visits: REMOVED,
+                drained,
+                claims: 0,
             };
             forecast.add(op, is_certain);
             forecast.sum()
@@ -54,9 +93,10 @@ impl<'a> Forecast<'a> {
         Growth { most_bytes, is_small, changes_access: op.changes_access() }
     }
 
-    /// The bytes added minus the bytes freed, and whether only existing keys are rewritten.
+    /// The bytes added minus the bytes freed, and whether a reserve is open to the write: it
+    /// rewrites only existing keys, or it drains a queue.
     fn sum(&self) -> (u64, bool) {
-        let (mut added, mut freed) = (self.other_bytes, 0);
+        let (mut added, mut freed) = (self.other_bytes, self.drained.bytes);
         let mut is_overwrite = !self.stores_more;
         for (key, after) in &self.lengths {
             let before = self.data.value_length(key);
@@ -64,7 +104,7 @@ impl<'a> Forecast<'a> {
             freed += before.map_or(0, |length| key_bytes(key, length));
             is_overwrite &= before.is_some() || after.is_none();
         }
-        (added.saturating_sub(freed), is_overwrite)
+        (added.saturating_sub(freed), is_overwrite || self.drained.items > 0)
     }
 
     fn length(&self, key: &[u8]) -> Option<usize> {
@@ -100,6 +140,17 @@ impl<'a> Forecast<'a> {
             WriteOp::DeleteRange { keys, .. } if is_certain => self.remove_range(keys),
             WriteOp::Transaction(transaction) => self.add_transaction(transaction, is_certain),
             WriteOp::GrantLease { .. } => self.add_data(LEASE_BYTES),
+            WriteOp::Expiring { op, .. } => {
+                let expires = |key: &bytes::Bytes| {
+                    self.data.map().get(key).is_some_and(|it| it.lease.is_some())
+                };
+                if !matches!(&**op, WriteOp::Increment { key, .. } if expires(key)) {
+                    self.other_bytes += LEASE_BYTES;
+                }
+                self.add(op, is_certain);
+            }
+            WriteOp::Touch { .. } => self.other_bytes += LEASE_BYTES,
+            WriteOp::Queue { op, .. } => self.add_to_queue(op),
             WriteOp::Copy(copy) => copy.versions().iter().for_each(|version| {
                 self.add_data(key_bytes(&version.key, version.value.len()));
             }),
@@ -112,6 +163,42 @@ impl<'a> Forecast<'a> {
             | WriteOp::SetQuota { .. }
             | WriteOp::Compact { .. } => {}
         }
+    }
+
+    /// Notes are left out: an item must be able to fail in a full store, and has only one.
+    fn add_to_queue(&mut self, QueueOp { queue, action }: &QueueOp) {
+        let key = |part| QueueKey { queue, number: 0, part }.to_bytes();
+        match action {
+            QueueAction::Put { value, delay_ms } => {
+                let part = if *delay_ms == 0 { QueuePart::Item } else { QueuePart::Delayed(1) };
+                self.add_data(key_bytes(&key(part), value.len()));
+                self.add_counter(Some(queue));
+            }
+            QueueAction::Take { retries, .. } => {
+                // A queue without claims always gets one, since only that can drain it.
+                let counts = self.data.queues().counts(queue);
+                let free_claims = self.drained.items.max((counts.taken == 0).into());
+                self.claims += 1;
+                if counts.ready > 0 && self.claims > free_claims {
+                    self.other_bytes += key_bytes(&key(QueuePart::Claim), 0) + LEASE_BYTES;
+                }
+                self.add_counter(retries.dead.as_ref());
+            }
+            QueueAction::GiveBack { retries, .. } => self.add_counter(retries.dead.as_ref()),
+            QueueAction::Retry { to, .. } => {
+                let longer = to.as_ref().map_or(0, |to| to.len().saturating_sub(queue.len()));
+                self.other_bytes += longer as u64;
+                self.add_counter(to.as_ref());
+            }
+            QueueAction::Acknowledge { .. } | QueueAction::Remove { .. } => {}
+        }
+    }
+
+    /// Counts a queue's counter, if the write may create it.
+    fn add_counter(&mut self, queue: Option<&String>) {
+        let key = queue.map(|queue| QueueKey::counter(queue));
+        let absent = key.filter(|key| self.data.value_length(key).is_none());
+        self.other_bytes += absent.map_or(0, |key| key_bytes(&key, LONGEST_NUMBER));
     }
 
     fn add_data(&mut self, bytes: u64) {

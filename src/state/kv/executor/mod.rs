@@ -37,6 +37,7 @@ mod copier;
 pub(super) mod cost_estimate;
 pub(super) mod dry_run;
 mod forecast;
+mod queue_run;
 mod transaction_run;
 mod write_executor;
 
@@ -122,6 +123,9 @@ impl<'a> Executor<'a> {
             Command::Time { unix_ms } => {
                 self.changes.history.set_time(unix_ms, self.data.revision());
                 Ok(Success::Empty)
+            }
+            Command::Due { unix_ms } => {
+                WriteExecutor::new(self.data, self.changes, index, u64::MAX).make_due(unix_ms)
             }
             Command::LimitReplies { bytes } => {
                 self.sessions.set_reply_limit(bytes);

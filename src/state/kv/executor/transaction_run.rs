@@ -14,14 +14,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_protocol::types::Index;
+use quorate_protocol::types::{Index, LeaseId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
 use super::append_log::AppendLog;
 use super::condition_results::ConditionResults;
+use super::queue_run::{QueueRun, QueueWork};
 use super::write_executor::WriteExecutor;
 use crate::kv::command::write::{COMPACTED_REVISION, FUTURE_REVISION, Step, Transaction, WriteOp};
 use crate::kv::data::Data;
+use crate::kv::data::hash_checks::found_damage;
 use crate::kv::data::ranges::{COUNTED, Page, REMOVED, Scanned};
 use crate::kv::data::reply_size::{answer_bytes, answer_too_large, success_bytes};
 use crate::kv::data::sums::Sums;
@@ -30,6 +32,9 @@ use crate::kv::history::Rewrite;
 use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::key_map::{KeyMap, PREFETCH_MIN_KEYS};
+use crate::kv::quotas::Quotas;
+use crate::kv::space_accounting::key_bytes;
+use crate::kv::verifier::Mismatch;
 
 /// Replaces [`REMOVED`] in a transaction with [`Transaction::upfront`], because etcd's clients do
 /// not delete in parts. Replay needs it never to change: it decides the outcome of stored entries.
@@ -66,6 +71,14 @@ impl Limits {
     }
 }
 
+/// Whether the quotas of prefixes judge what a write adds or frees.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Charge {
+    Counted,
+    /// The write changes their sizes, but they neither refuse it nor credit it to other writes.
+    Exempt,
+}
+
 /// A transaction that is being executed.
 pub(super) struct TransactionRun<'a> {
     data: &'a mut Data,
@@ -95,6 +108,10 @@ pub(super) struct TransactionRun<'a> {
     oldest: u64,
     /// The number of the first [`Step::Abort`] that was reached.
     aborted: Option<u64>,
+    /// The quotas before the transaction, as if its exempt writes had come before it. `None` until
+    /// there is such a write.
+    quotas_with_exempt: Option<Quotas>,
+    pub(super) queue_work: QueueWork,
 }
 
 impl<'a> TransactionRun<'a> {
@@ -121,6 +138,8 @@ impl<'a> TransactionRun<'a> {
             condition_results: ConditionResults::default(),
             oldest: changes.history.oldest_everywhere(data.revision()),
             aborted: None,
+            quotas_with_exempt: None,
+            queue_work: QueueWork::default(),
             data,
             changes,
         }
@@ -141,9 +160,14 @@ impl<'a> TransactionRun<'a> {
         })
     }
 
-    /// Executes a single write, and undoes it if it exceeds a quota.
+    /// Executes a single write, and undoes it if it exceeds a quota, or fails halfway.
     pub(super) fn try_write(self, op: WriteOp) -> OpResult {
         self.atomically(|run| run.write_one(op))
+    }
+
+    /// Makes the items of queues ready that are due.
+    pub(super) fn make_due(self, unix_ms: u64) -> OpResult {
+        self.atomically(|run| QueueRun::make_due(run, unix_ms))
     }
 
     /// Runs `execute` atomically: all its writes get one revision, or all are rolled back.
@@ -167,7 +191,9 @@ impl<'a> TransactionRun<'a> {
         if let Some(number) = self.aborted {
             return Err(unavailable(number));
         }
-        self.data.check_quotas(&self.undo_log, &self.sums, self.has_appended)?;
+        let earlier = self.quotas_with_exempt.as_ref().unwrap_or(&self.sums.quotas);
+        let may_create = self.queue_work.has_drained;
+        self.data.check_quotas(&self.undo_log, earlier, self.has_appended, may_create)?;
         Ok(success)
     }
 
@@ -296,8 +322,14 @@ impl<'a> TransactionRun<'a> {
     }
 
     fn write_one(&mut self, op: WriteOp) -> OpResult {
+        if let WriteOp::Queue { op, unix_ms } = op {
+            return QueueRun::execute(self, *op, unix_ms);
+        }
         self.has_appended |= matches!(op, WriteOp::Append { .. });
-        let is_append = matches!(op, WriteOp::Append { .. } | WriteOp::Update { value: None, .. });
+        let is_append = matches!(
+            op,
+            WriteOp::Append { .. } | WriteOp::Update { value: None, .. } | WriteOp::Touch { .. }
+        );
         let mut large = None;
         if let Some(key) = op.key() {
             let undo = self.undo_of(key);
@@ -360,8 +392,50 @@ impl<'a> TransactionRun<'a> {
         for (key, item) in self.undo_log.into_iter().rev() {
             self.data.put_back(key, item, self.changes);
         }
+        self.data.leases_mut().roll_back(self.changes);
         self.changes.not_removed(self.removed);
         self.data.reset(self.revision, self.sums);
+    }
+}
+
+/// What a [`QueueRun`] consists of.
+impl TransactionRun<'_> {
+    pub(super) fn data(&self) -> &Data {
+        self.data
+    }
+
+    /// The revision and the index for a step's result.
+    pub(super) fn place(&self) -> (u64, u64) {
+        (self.data.revision(), self.index.0)
+    }
+
+    /// Executes a write of a single key. Its lease needs no room, since the key replaces another.
+    pub(super) fn write_charged(&mut self, op: WriteOp, charge: Charge) -> Result<(), Failure> {
+        self.data.checks().check_write(&op)?;
+        self.data.work().visit(1);
+        let is_exempt = charge == Charge::Exempt && !self.data.quotas().is_empty();
+        let Some(key) = op.key().filter(|_| is_exempt).cloned() else {
+            return self.write_one(op).map(drop);
+        };
+        let size =
+            |data: &Data| data.value_length(&key).map_or(0, |length| key_bytes(&key, length));
+        let before = size(self.data);
+        self.write_one(op)?;
+        let after = size(self.data);
+        let quotas = self.quotas_with_exempt.get_or_insert_with(|| self.sums.quotas.clone());
+        quotas.count(&key, |size| (size + after).saturating_sub(before));
+        Ok(())
+    }
+
+    /// Ends a lease after the transaction, unless it has keys then.
+    pub(super) fn end_if_empty(&mut self, lease: Option<LeaseId>) {
+        lease.into_iter().for_each(|lease| self.data.leases_mut().end_if_empty(lease));
+    }
+
+    /// Reports damaged memory, and returns the failure for the write.
+    pub(super) fn damage(&self, cause: Mismatch) -> Failure {
+        self.data.note_damage(cause);
+        found_damage()
     }
 }
 

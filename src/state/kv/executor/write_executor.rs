@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpRes
 use super::transaction_run::TransactionRun;
 use crate::kv::command::write::WriteOp;
 use crate::kv::data::hash_checks::found_damage;
-use crate::kv::data::leases::{named_lease, no_lease};
+use crate::kv::data::leases::{named_lease, no_key, no_lease};
 use crate::kv::data::ranges::REMOVED;
 use crate::kv::data::reply_size::answer_bytes;
 use crate::kv::data::{Attachment, Data};
@@ -48,14 +48,24 @@ impl<'a> WriteExecutor<'a> {
         self.data.require_open()?;
         self.data.checks().check_write(&op)?;
         self.data.check_lease_room(&op)?;
-        // A failed write or a copy may have left entries in the list of emptied leases.
-        self.data.leases_mut().set_emptied(Vec::new());
+        self.data.leases_mut().begin_write();
         let success = if self.data.quotas().may_refuse(&op) {
             // Only the result shows whether it exceeds a quota, so the write must be undoable.
             self.transaction_run().try_write(op)?
         } else {
             self.execute_unchecked(op)?
         };
+        self.data.leases_mut().end_emptied(self.changes);
+        Ok(success)
+    }
+
+    /// Executes [`Command::Due`](crate::kv::Command::Due). During a copy the source owns the keys.
+    pub(super) fn make_due(&mut self, unix_ms: u64) -> OpResult {
+        if self.data.copying().is_some() {
+            return Ok(Success::Empty);
+        }
+        self.data.leases_mut().begin_write();
+        let success = self.transaction_run().make_due(unix_ms)?;
         self.data.leases_mut().end_emptied(self.changes);
         Ok(success)
     }
@@ -81,9 +91,12 @@ impl<'a> WriteExecutor<'a> {
             WriteOp::Append { key, value } => self.append(&key, &value),
             WriteOp::Delete { key, return_previous } => Ok(self.delete(&key, return_previous)),
             WriteOp::CompareAndSwap { key, expect, value } => {
-                Ok(self.compare_and_swap(copied(&key), &expect, value))
+                Ok(self.compare_and_swap(copied(&key), &expect, value, Attachment::Keep))
             }
-            WriteOp::Increment { key, by } => self.increment(&key, by),
+            WriteOp::Increment { key, by } => self.increment(&key, by, Attachment::Keep),
+            WriteOp::Expiring { op, ttl_ms } => self.expiring(*op, ttl_ms),
+            WriteOp::Touch { key, ttl_ms } => self.touch(&key, ttl_ms),
+            op @ WriteOp::Queue { .. } => self.transaction_run().try_write(op),
             WriteOp::DeleteRange { keys, return_previous } => {
                 let room = return_previous.then(|| answer_bytes(self.value_bytes));
                 let count = self.data.count_for_removal(&keys, REMOVED, 0)?;
@@ -129,6 +142,55 @@ impl<'a> WriteExecutor<'a> {
                 Ok(Success::Compact { revision: self.data.revision(), index: self.index.0, oldest })
             }
         }
+    }
+
+    /// Executes a write that gives its key a lease of its own.
+    fn expiring(&mut self, op: WriteOp, ttl_ms: u64) -> OpResult {
+        let key = op.key().cloned().unwrap_or_default();
+        self.with_own_lease(&key, ttl_ms, |executor, lease| {
+            let attachment = Attachment::Set(Some(lease));
+            if let WriteOp::Put { value, return_previous, lease: 0, .. } = op {
+                Ok(executor.put(&key, &value, Some(lease), return_previous))
+            } else if let WriteOp::CompareAndSwap { expect, value, .. } = op {
+                Ok(executor.compare_and_swap(copied(&key), &expect, value, attachment))
+            } else if let WriteOp::Increment { by, .. } = op {
+                // A counter keeps its expiry, however busy it is.
+                let expires = executor.data.map().get(&key).is_some_and(|it| it.lease.is_some());
+                executor.increment(&key, by, if expires { Attachment::Keep } else { attachment })
+            } else {
+                Err(Failure::new(ErrorCode::BadRequest, "this write cannot have a time to live"))
+            }
+        })
+    }
+
+    fn touch(&mut self, key: &[u8], ttl_ms: Option<u64>) -> OpResult {
+        let present = self.data.map().get(key).ok_or_else(no_key)?.lease;
+        let present = present.and_then(|lease| self.data.leases().info(lease, 0, false).ok());
+        let Some(ttl_ms) = ttl_ms.or(present.map(|lease| lease.ttl_ms)) else {
+            return Ok(Success::Put {
+                revision: self.data.revision(),
+                index: self.index.0,
+                previous: None,
+            });
+        };
+        self.with_own_lease(key, ttl_ms, |executor, lease| {
+            executor.keep_value(key, Some(lease), false)
+        })
+    }
+
+    /// Offers `write` a new lease, and grants it if the key has it afterwards.
+    fn with_own_lease(
+        &mut self,
+        key: &[u8],
+        ttl_ms: u64,
+        write: impl FnOnce(&mut Self, LeaseId) -> OpResult,
+    ) -> OpResult {
+        let lease = self.data.leases().number_for(key, self.data.revision() + 1);
+        let success = write(self, lease)?;
+        if self.data.map().get(key).is_some_and(|item| item.lease == Some(lease)) {
+            self.data.leases_mut().grant_own(lease, ttl_ms, self.changes)?;
+        }
+        Ok(success)
     }
 
     fn put(
@@ -203,9 +265,9 @@ impl<'a> WriteExecutor<'a> {
         Success::Delete { revision: self.data.revision(), index: self.index.0, deleted, previous }
     }
 
-    fn increment(&mut self, key: &[u8], by: i64) -> OpResult {
+    fn increment(&mut self, key: &[u8], by: i64, lease: Attachment) -> OpResult {
         let mut number = 0;
-        self.data.write(key, Attachment::Keep, Rewrite::Replaces, self.changes, |item| {
+        self.data.write(key, lease, Rewrite::Replaces, self.changes, |item| {
             let found = item.map_or(Some(0), |item| item.value.with(parse_number));
             let found = found.ok_or_else(not_a_number)?;
             number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
@@ -214,13 +276,19 @@ impl<'a> WriteExecutor<'a> {
         Ok(Success::Increment { revision: self.data.revision(), index: self.index.0, number })
     }
 
-    fn compare_and_swap(&mut self, key: Bytes, expect: &Expect, value: Option<Bytes>) -> Success {
+    fn compare_and_swap(
+        &mut self,
+        key: Bytes,
+        expect: &Expect,
+        value: Option<Bytes>,
+        lease: Attachment,
+    ) -> Success {
         let found = self.data.map().get(&key);
         let swapped = is_expected(expect, found);
         let entry = if !swapped {
             found.map(|item| item.entry(key))
         } else if let Some(value) = value {
-            Some(self.swap(key, &value))
+            Some(self.swap(key, &value, lease))
         } else {
             self.data.remove(&key, self.changes);
             None
@@ -234,14 +302,13 @@ impl<'a> WriteExecutor<'a> {
     }
 
     /// Writes `key`, and returns its new entry.
-    fn swap(&mut self, key: Bytes, value: &[u8]) -> KeyValue {
+    fn swap(&mut self, key: Bytes, value: &[u8], lease: Attachment) -> KeyValue {
         let stored = Value::copied(value);
         // The session caches the reply, which should not hold a second copy of the value.
         let value = stored.read_or_exit();
-        let Ok(written) =
-            self.data.write(&key, Attachment::Keep, Rewrite::Replaces, self.changes, |_| {
-                Ok::<_, Infallible>(stored)
-            });
+        let Ok(written) = self
+            .data
+            .write(&key, lease, Rewrite::Replaces, self.changes, |_| Ok::<_, Infallible>(stored));
         KeyValue {
             key,
             value,

@@ -140,6 +140,11 @@ impl History {
         self.timeline.as_deref().map(Timeline::now_ms)
     }
 
+    /// The time of the oldest mark.
+    pub(in crate::kv) fn first_time_ms(&self) -> Option<u64> {
+        self.timeline.as_ref()?.marks.first().map(|(_, time)| *time)
+    }
+
     /// The retained changes in order, with their stamps. Doubted and damaged changes are left out.
     pub fn stamped(&self) -> impl DoubleEndedIterator<Item = (&KeyChange, Option<&Stamp>)> {
         let chunks = self.chunks.range(self.evicted..);

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_protocol::types::{Index, LeaseId};
 use quorate_protocol::wire::client::rights::Listing;
-use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Get, Lease, OpResult, Range, Success};
 
 use super::access::Access;
 use super::command::write::Scan;
 use super::copy::{Stage, lacks_keys};
 use super::data::Data;
-use super::data::leases::named_lease;
+use super::data::leases::{named_lease, no_key};
 use super::data::ranges::{COUNTED, Page, Scanned};
 use super::history::{History, KeyChange};
 use super::read_budget::Allowance;
@@ -21,6 +21,7 @@ use count_cache::KnownCount;
 use etcd_range::Selection;
 use old_revisions::Past;
 use op::ReadOp;
+use queues::QueueReader;
 use result::{Entries, Found};
 
 pub(super) mod count_cache;
@@ -28,6 +29,7 @@ pub(super) mod etcd_range;
 pub(super) mod inventory;
 mod old_revisions;
 pub(super) mod op;
+pub(super) mod queues;
 pub(super) mod result;
 pub(super) mod wait_queues;
 
@@ -67,11 +69,25 @@ impl<'a> StateReader<'a> {
             ReadOp::LeaseTime(lease) => {
                 Success::Lease(self.data.leases().time(named_lease(*lease)?, clock_ms)?)
             }
+            ReadOp::Ttl(key) => Success::Lease(self.lease_of(key)?),
+            ReadOp::Queues(asked) => self.queues()?.queues(asked),
+            ReadOp::QueueItems(asked, page) => return Ok(self.queues()?.items(asked, *page)),
             ReadOp::Leases(after) => {
                 Success::Leases(self.data.leases().list(LeaseId::new(*after), clock_ms))
             }
         };
         Ok(result.into())
+    }
+
+    /// The lease of a key, or lease 0 if it has none.
+    fn lease_of(&self, key: &[u8]) -> Result<Lease, Failure> {
+        self.require_keys()?;
+        let lease = self.data.map().get(key).ok_or_else(no_key)?.lease;
+        lease.map_or_else(|| Ok(Lease::default()), |it| self.data.leases().time(it, self.clock_ms))
+    }
+
+    fn queues(&self) -> Result<QueueReader<'a>, Failure> {
+        self.require_keys().map(|()| QueueReader::new(self.data, self.history, self.index))
     }
 
     pub(super) fn read(&self, op: &ReadOp) -> OpResult {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::rights::Listing;
-use quorate_protocol::wire::client::{Consistency, Get, Range};
+use quorate_protocol::wire::client::{Consistency, Get, QueueItems, Queues, Range};
 
 use super::etcd_range::Selection;
 use crate::kv::data::ranges::Page;
@@ -23,6 +23,12 @@ pub enum ReadOp {
     LeaseTime(u64),
     /// Lists one page of the leases with numbers greater than this one.
     Leases(u64),
+    /// Reads the lease of a key, with its remaining time.
+    Ttl(Bytes),
+    /// Counts the items of queues.
+    Queues(Queues),
+    /// Lists one page of a queue's items.
+    QueueItems(Box<QueueItems>, Page),
     /// Lists the tokens.
     Tokens,
 }
@@ -38,6 +44,9 @@ impl ReadOp {
             | Self::Lease(..)
             | Self::LeaseTime(_)
             | Self::Leases(_)
+            | Self::Ttl(_)
+            | Self::Queues(_)
+            | Self::QueueItems(..)
             | Self::Tokens => None,
         }
     }
@@ -49,9 +58,13 @@ impl ReadOp {
             Self::Get(get) => get.consistency,
             Self::Range(range, ..) => range.consistency,
             Self::Select(selection) => selection.range.consistency,
-            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => {
-                Consistency::default()
-            }
+            Self::Lease(..)
+            | Self::LeaseTime(_)
+            | Self::Leases(_)
+            | Self::Ttl(_)
+            | Self::Queues(_)
+            | Self::QueueItems(..)
+            | Self::Tokens => Consistency::default(),
         }
     }
 
@@ -62,7 +75,13 @@ impl ReadOp {
             Self::Get(get) => get.revision,
             Self::Range(range, ..) => range.revision,
             Self::Select(selection) => selection.range.revision,
-            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => 0,
+            Self::Lease(..)
+            | Self::LeaseTime(_)
+            | Self::Leases(_)
+            | Self::Ttl(_)
+            | Self::Queues(_)
+            | Self::QueueItems(..)
+            | Self::Tokens => 0,
         }
     }
 
@@ -73,7 +92,13 @@ impl ReadOp {
             Self::Get(get) => get.min_revision,
             Self::Range(range, ..) => range.min_revision,
             Self::Select(selection) => selection.range.min_revision,
-            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => 0,
+            Self::Lease(..)
+            | Self::LeaseTime(_)
+            | Self::Leases(_)
+            | Self::Ttl(_)
+            | Self::Queues(_)
+            | Self::QueueItems(..)
+            | Self::Tokens => 0,
         }
     }
 
@@ -84,7 +109,13 @@ impl ReadOp {
             Self::Get(get) => get.max_age_ms,
             Self::Range(range, ..) => range.max_age_ms,
             Self::Select(selection) => selection.range.max_age_ms,
-            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => None,
+            Self::Lease(..)
+            | Self::LeaseTime(_)
+            | Self::Leases(_)
+            | Self::Ttl(_)
+            | Self::Queues(_)
+            | Self::QueueItems(..)
+            | Self::Tokens => None,
         }
     }
 }

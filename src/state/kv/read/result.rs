@@ -33,6 +33,13 @@ impl Found {
     /// # Panics
     /// If entries were removed from the result.
     pub fn whole(mut self) -> Result<Success, Lost> {
+        if let Success::QueueItems { items, .. } = &mut self.result {
+            for (position, value) in self.values {
+                items.get_mut(position).expect("each value has an item").value =
+                    Some(value.read()?);
+            }
+            return Ok(self.result);
+        }
         let entries = if let Success::Range { entries, .. } = &mut self.result {
             entries
         } else if let Success::Get { entry, .. } = &mut self.result {

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success,
+    ErrorCode, Failure, ItemState, KeyValue, Leader, Lease, OpResult, Origin, QueueItem, Success,
 };
 use quorate_protocol::wire::pack;
 use quorate_protocol::wire::scan::{Reader, Token};
@@ -42,6 +42,8 @@ enum ReplyRecord {
     Lease { lease: u64, ttl_ms: u64 },
     #[serde(rename = "m")]
     Compact { revision: u64, index: u64, oldest: u64 },
+    #[serde(rename = "q")]
+    Queue { revision: u64, index: u64, item: Option<ItemRecord>, dead: u64, more: bool },
     #[serde(rename = "f")]
     Failure { code: String, message: String, leader: Option<(u64, String)>, revision: Option<u64> },
 }
@@ -65,6 +67,31 @@ impl From<EntryRecord> for KeyValue {
     fn from(EntryRecord { key, value, numbers }: EntryRecord) -> Self {
         let [create_revision, mod_revision, version, lease] = numbers;
         Self { key, value, create_revision, mod_revision, version, lease }
+    }
+}
+
+/// The stored form of a queue's item within a reply.
+#[derive(Serialize, Deserialize)]
+struct ItemRecord {
+    state: ItemState,
+    numbers: [u64; 5],
+    error: Option<String>,
+    origin: Option<Origin>,
+    value: Option<Bytes>,
+}
+
+impl From<QueueItem> for ItemRecord {
+    fn from(from: QueueItem) -> Self {
+        let QueueItem { number, state, attempts, due_ms, fence, lease, error, origin, value } =
+            from;
+        Self { state, numbers: [number, attempts, due_ms, fence, lease], error, origin, value }
+    }
+}
+
+impl From<ItemRecord> for QueueItem {
+    fn from(ItemRecord { state, numbers, error, origin, value }: ItemRecord) -> Self {
+        let [number, attempts, due_ms, fence, lease] = numbers;
+        Self { number, state, attempts, due_ms, fence, lease, error, origin, value }
     }
 }
 
@@ -166,6 +193,13 @@ fn reply_record(reply: &OpResult) -> ReplyRecord {
                 results: results.iter().map(|result| encode_reply(&Ok(result.clone()))).collect(),
             }
         }
+        Ok(Success::Queue { revision, index, item, dead, more }) => ReplyRecord::Queue {
+            revision: *revision,
+            index: *index,
+            item: item.as_deref().cloned().map(Into::into),
+            dead: *dead,
+            more: *more,
+        },
         Ok(Success::Lease(Lease { lease, ttl_ms, .. })) => {
             ReplyRecord::Lease { lease: *lease, ttl_ms: *ttl_ms }
         }
@@ -175,6 +209,8 @@ fn reply_record(reply: &OpResult) -> ReplyRecord {
         Ok(
             other @ (Success::Hello(_)
             | Success::Leases(_)
+            | Success::Queues { .. }
+            | Success::QueueItems { .. }
             | Success::Resolved(_)
             | Success::Status(_)
             | Success::Members(_)
@@ -235,6 +271,10 @@ fn decode_within(bytes: &[u8], levels: usize) -> Result<OpResult, RecordError> {
             let result = |bytes: &Bytes| decode_within(bytes, levels)?.map_err(|_| failed());
             let results = results.iter().map(result).collect::<Result<_, _>>()?;
             Ok(Success::Transaction { revision, index, succeeded, results })
+        }
+        ReplyRecord::Queue { revision, index, item, dead, more } => {
+            let item = item.map(|item| Box::new(item.into()));
+            Ok(Success::Queue { revision, index, item, dead, more })
         }
         ReplyRecord::Lease { lease, ttl_ms } => {
             Ok(Success::Lease(Lease { lease, ttl_ms, ..Lease::default() }))

@@ -63,6 +63,9 @@ fn as_asked(op: WriteOp) -> WriteOp {
     if let WriteOp::Put { key, value, return_previous, lease } = op {
         return WriteOp::Put { key, value, return_previous, lease: without_attempt(lease) };
     }
+    if let WriteOp::Queue { op, unix_ms: _ } = op {
+        return WriteOp::Queue { op, unix_ms: 0 };
+    }
     let WriteOp::Transaction(transaction) = op else { return op };
     let steps = |steps: Vec<Step>| {
         let asked = steps.into_iter().filter_map(|step| match step {

@@ -206,9 +206,11 @@ fn reply_bytes(result: &OpResult) -> u64 {
             previous.iter().flatten().map(entry_bytes).sum()
         }
         Ok(Success::CompareAndSwap { entry, .. }) => entry.iter().map(entry_bytes).sum(),
-        Ok(several @ (Success::DeleteRange { .. } | Success::Transaction { .. })) => {
-            success_bytes(several)
-        }
+        Ok(
+            several @ (Success::DeleteRange { .. }
+            | Success::Transaction { .. }
+            | Success::Queue { .. }),
+        ) => success_bytes(several),
         Ok(_) | Err(_) => 0,
     }
 }

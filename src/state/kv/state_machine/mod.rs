@@ -228,7 +228,7 @@ impl StateMachine {
     }
 
     fn cost_estimate(&self) -> CostEstimate<'_> {
-        CostEstimate::new(self.data.map(), self.data.leases())
+        CostEstimate::new(self.data.map(), self.data.leases(), self.data.queues())
     }
 
     fn reader(&self) -> StateReader<'_> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_protocol::types::{Index, LeaseId, Membership, Position, SessionId, StoreId, TokenId};
 use quorate_protocol::wire::client::rights::Rights;
-use quorate_protocol::wire::client::{Failure, Get, Lease, OpResult, Range};
+use quorate_protocol::wire::client::{Failure, Get, Lease, OpResult, QueueCounts, Range};
 
 use super::StateMachine;
 use crate::fair_shares::{Shareholder, Shares};
@@ -24,6 +24,7 @@ use crate::kv::read::count_cache::KnownCount;
 use crate::kv::read::etcd_range::Selection;
 use crate::kv::read::inventory::{Folders, Holder, Holding};
 use crate::kv::read::op::ReadOp;
+use crate::kv::read::queues::QueueReader;
 use crate::kv::read::result::Found;
 use crate::kv::read::wait_queues::WaitQueues;
 use crate::kv::space_accounting::Growth;
@@ -78,12 +79,14 @@ impl StateMachine {
         self.data.leases().times().map(|(lease, ttl_ms)| (lease.get(), ttl_ms))
     }
 
-    /// How soon the next session or lease may expire.
+    /// How soon the next session or lease may expire, and the next item is due.
     #[must_use]
     pub fn timed(&self) -> Timed {
         let lease = self.data.leases().next_end_ms(self.sessions.clock_ms());
         let next_end = lease.into_iter().chain(self.sessions.next_end_ms()).min();
-        Timed { next_end: next_end.map(Duration::from_millis) }
+        let next_due_ms =
+            self.data.queues().next_due_ms().filter(|_| self.data.copying().is_none());
+        Timed { next_end: next_end.map(Duration::from_millis), next_due_ms }
     }
 
     /// Prefetches keys that are about to be read, which is faster than looking them up one by one.
@@ -307,6 +310,25 @@ impl StateMachine {
     /// The change of one of those [keys](Self::keys_changed_at). `None` if its item is damaged.
     pub(crate) fn rebuild_change(&self, key: &[u8], revision: u64) -> Option<KeyChange> {
         self.reader().rebuild_change(key, revision)
+    }
+}
+
+/// Work queues.
+impl StateMachine {
+    /// How many items of a queue a worker may take.
+    #[must_use]
+    pub fn ready_items(&self, queue: &str) -> u64 {
+        self.data.queues().counts(queue).ready
+    }
+
+    /// The numbers of those items, the lowest first.
+    pub fn ready_numbers(&self, queue: &str) -> impl Iterator<Item = u64> + use<'_> {
+        self.data.queues().ready(queue)
+    }
+
+    /// The queues that have items, in the order of their names.
+    pub fn queues(&self) -> impl Iterator<Item = QueueCounts> {
+        QueueReader::new(&self.data, self.history(), self.applied()).all()
     }
 }
 

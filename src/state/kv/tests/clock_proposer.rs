@@ -12,7 +12,7 @@ fn at(ms: u64) -> Moment {
 }
 
 fn ends_in(ms: u64) -> Timed {
-    Timed { next_end: Some(Duration::from_millis(ms)) }
+    Timed { next_end: Some(Duration::from_millis(ms)), next_due_ms: None }
 }
 
 /// The advance that is due while there are `count` sessions, none of which expires soon.

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::rights::{Need, Rights};
+use quorate_protocol::wire::client::rights::{Need, ResourceKind, Rights};
 use quorate_protocol::wire::client::{
-    AccessOp, Admin, Append, Begin, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Get,
-    Grant, Hello, Increment, KeyRange, LeaseOp, Mode, Op, Put, Range, Relation, Role, Target,
-    Token, Transaction, Watch, WatchOp, Watched,
+    AccessOp, Admin, Append, Begin, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Expiring,
+    Get, Grant, Hello, Increment, KeyRange, LeaseOp, Mode, Op, Put, QueueAction, QueueItems,
+    QueueOp, Queues, Range, Relation, Retries, Role, Target, Token, Transaction, Watch, WatchOp,
+    Watched,
 };
 
 use crate::kv::needs;
@@ -64,6 +65,12 @@ fn rows(at: &str) -> Vec<Row> {
             Writer,
         ),
         (Op::Increment(Increment { key: key(), by: 1 }), Writer),
+        (
+            Op::Expiring { write: Expiring::Increment(Increment { key: key(), by: 1 }), ttl_ms: 1 },
+            Writer,
+        ),
+        (Op::Touch { key: key(), ttl_ms: None }, Writer),
+        (Op::Ttl { key: key() }, Reader),
         (Op::DeleteRange(DeleteRange { keys: range(), return_previous: false }), Writer),
         (Op::Transaction(Transaction { compare: vec![compare], ..Transaction::default() }), Reader),
         (nested(Op::Get(Get { key: key(), ..Get::default() })), Reader),
@@ -139,8 +146,8 @@ fn no_operation_is_forgotten() {
     let leases = Op::Lease(LeaseOp::List(0));
     assert!(permits(Grant::of(Role::Reader), &leases));
     assert!(!permits(grant(Role::Admin, "app/"), &leases));
-    let rows = rows("a");
-    let named: Vec<_> = rows.iter().map(|row| row.op.name()).chain([leases.name()]).collect();
+    let ops = rows("a").into_iter().map(|row| row.op).chain(on_queue("a")).chain([leases]);
+    let named: Vec<_> = ops.map(|op| op.name()).collect();
     let forgotten: Vec<_> = Op::NAMES.iter().filter(|name| !named.contains(name)).collect();
     assert!(forgotten.is_empty(), "{forgotten:?}");
 }
@@ -161,4 +168,71 @@ fn a_write_that_shows_what_was_there_also_needs_the_right_to_read() {
     assert!(reads(Op::CompareAndSwap(swap)));
     assert!(reads(Op::Increment(Increment { key: key(), by: 1 })));
     assert!(!reads(Op::Append(Append { key: key(), value: key() })));
+}
+
+/// All operations on one queue: the two reads, the put, and the other writes.
+fn on_queue(name: &str) -> Vec<Op> {
+    let queue = || name.to_owned();
+    let retries = Retries::default;
+    let writes = [
+        QueueAction::Put { value: Bytes::new(), delay_ms: 0 },
+        QueueAction::Take { ttl_ms: 1_000, retries: retries() },
+        QueueAction::Acknowledge { number: 1, fence: 1 },
+        QueueAction::GiveBack {
+            number: 1,
+            fence: 1,
+            error: None,
+            untried: false,
+            retries: retries(),
+        },
+        QueueAction::Retry { number: 1, to: None },
+        QueueAction::Remove { number: 1, force: true },
+    ];
+    let reads = [
+        Op::Queues(Queues::Named(queue())),
+        Op::QueueItems(QueueItems { queue: queue(), ..QueueItems::default() }),
+    ];
+    reads
+        .into_iter()
+        .chain(writes.map(|action| QueueOp { queue: queue(), action }.into()))
+        .collect()
+}
+
+fn only_queue(role: Role, name: &str) -> Grant {
+    Grant { role, prefixes: vec![ResourceKind::Queue.only(name).unwrap()] }
+}
+
+#[test]
+fn a_queue_needs_its_own_grant_or_its_whole_folder_and_a_put_also_its_counter() {
+    let permitted = |grant: Grant, name: &str| -> String {
+        on_queue(name).iter().map(|op| if permits(grant.clone(), op) { 'y' } else { '-' }).collect()
+    };
+    for (grant, name, expected) in [
+        (only_queue(Role::Writer, "a"), "a", "yyyyyyyy"),
+        (only_queue(Role::Writer, "a"), "a/dead", "yyyyyyyy"),
+        (only_queue(Role::Writer, "a"), "a/b", "--------"),
+        (only_queue(Role::Writer, "a"), "ab", "--------"),
+        (only_queue(Role::Reader, "a"), "a", "yy------"),
+        (grant(Role::Writer, "queue/"), "a", "yyyyyyyy"),
+        (grant(Role::Writer, "queue/a/"), "a", "yy-yyyyy"),
+        (grant(Role::Writer, "queue/a/0"), "a", "--------"),
+    ] {
+        assert_eq!(permitted(grant.clone(), name), expected, "{grant:?} {name}");
+    }
+}
+
+#[test]
+fn moving_items_needs_their_destination_and_listing_queues_needs_their_prefix() {
+    let may = |op: Op| permits(only_queue(Role::Writer, "a"), &op);
+    let on_a = |action| Op::from(QueueOp { queue: "a".to_owned(), action });
+    let take = |dead: Option<&str>| {
+        let retries =
+            Retries { max_attempts: Some(1), dead: dead.map(str::to_owned), delay_ms: None };
+        on_a(QueueAction::Take { ttl_ms: 1_000, retries })
+    };
+    assert!(may(take(None)) && !may(take(Some("b"))));
+    assert!(!may(on_a(QueueAction::Retry { number: 1, to: Some("b".to_owned()) })));
+    let list = |prefix: &str| Op::Queues(Queues::Page { prefix: prefix.to_owned(), after: None });
+    assert!(!may(list("a")) && !permits(grant(Role::Reader, "queue/a"), &list("")));
+    assert!(permits(grant(Role::Reader, "queue/a"), &list("a")));
 }

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::arguments::{Arguments, Raw, echo, given, int, known, mistyped, uint};
 use super::{bad, operation, scan};
 use crate::wire::client::{
-    Compare, Consistency, DeleteRange, ErrorCode, Failure, KeyRange, MAX_DEPTH, Op, Range,
-    Relation, Target, Transaction, argument_names,
+    Compare, Consistency, DeleteRange, ErrorCode, Expiring, Failure, KeyRange, MAX_DEPTH, Op,
+    Range, Relation, Target, Transaction, argument_names,
 };
 use crate::wire::scan::{Reader, Token};
 
@@ -122,8 +122,11 @@ impl<'a> Arguments<'a, '_> {
             | Op::Delete(_)
             | Op::Increment(_)
             | Op::DeleteRange(_)
+            | Op::Expiring { write: Expiring::Put(_) | Expiring::Increment(_), .. }
+            | Op::Touch { .. }
+            | Op::Queue(_)
             | Op::Transaction(_) => (Consistency::default(), 0),
-            Op::CompareAndSwap(_) => {
+            Op::CompareAndSwap(_) | Op::Expiring { write: Expiring::CompareAndSwap(_), .. } => {
                 let text =
                     "compare_and_swap: within a transaction, use a nested transaction instead";
                 return Err(bad(text.to_owned()));
@@ -132,6 +135,9 @@ impl<'a> Arguments<'a, '_> {
             | Op::Ping
             | Op::Bye
             | Op::Lease(_)
+            | Op::Ttl { .. }
+            | Op::Queues(_)
+            | Op::QueueItems(_)
             | Op::Resolve { .. }
             | Op::Compact { .. }
             | Op::Status

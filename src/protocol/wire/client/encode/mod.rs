@@ -16,8 +16,10 @@ mod access;
 mod hello;
 mod lease;
 mod multi_key;
+mod queue;
 
 pub use hello::encode_hello_answer;
+pub use queue::encode_queue_item;
 
 /// The `result` map of a reply: `{ok: {...}}` or `{error: {...}}`.
 #[must_use]
@@ -137,6 +139,25 @@ fn put_arguments(out: &mut BytesMut, op: &Op) {
         Op::Range(range) => multi_key::put_range(out, range),
         Op::DeleteRange(delete) => multi_key::put_delete_range(out, delete),
         Op::Transaction(transaction) => multi_key::put_transaction(out, transaction),
+        Op::Expiring { write, ttl_ms } => {
+            let head = out.len();
+            put_arguments(out, &write.plain());
+            // The first byte of a small map holds the number of its entries.
+            out.get_mut(head).into_iter().for_each(|entries| *entries += 1);
+            uint(out, "ttl_ms", *ttl_ms);
+        }
+        Op::Touch { key, ttl_ms } => {
+            pack::map(out, 1 + count([ttl_ms.is_some()]));
+            binary(out, "key", key);
+            ttl_ms.iter().for_each(|ttl_ms| uint(out, "ttl_ms", *ttl_ms));
+        }
+        Op::Ttl { key } => {
+            pack::map(out, 1);
+            binary(out, "key", key);
+        }
+        Op::Queue(op) => queue::put_op(out, op),
+        Op::Queues(queues) => queue::put_queues(out, queues),
+        Op::QueueItems(items) => queue::put_items(out, items),
         Op::Lease(op) => lease::put_op(out, op),
         Op::Resolve { session, id } => {
             pack::map(out, 2);
@@ -312,6 +333,15 @@ fn put_success(out: &mut BytesMut, success: &Success) {
         }
         Success::Range { .. } | Success::DeleteRange { .. } | Success::Transaction { .. } => {
             multi_key::put_success(out, success);
+        }
+        Success::Queue { revision, index, item, dead, more } => {
+            queue::put_written(out, (*revision, *index), item.as_deref(), *dead, *more);
+        }
+        Success::Queues { revision, index, queues, more } => {
+            queue::put_page(out, (*revision, *index), "queues", queues, *more);
+        }
+        Success::QueueItems { revision, index, items, more } => {
+            queue::put_page(out, (*revision, *index), "items", items, *more);
         }
         Success::Lease(lease) => lease::put_lease(out, lease),
         Success::Leases(leases) => {

@@ -125,6 +125,9 @@ pub(super) fn put_success(out: &mut BytesMut, success: &Success) {
         | Success::Empty
         | Success::Lease(_)
         | Success::Leases(_)
+        | Success::Queue { .. }
+        | Success::Queues { .. }
+        | Success::QueueItems { .. }
         | Success::Tokens(_)
         | Success::Resolved(_)
         | Success::Compact { .. }

@@ -16,6 +16,7 @@ use crate::wire::scan::{Reader, Token, value_len};
 
 mod cluster_info;
 mod multi_key;
+mod queue;
 mod resolve;
 
 pub use cluster_info::Introduction;
@@ -146,7 +147,11 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
             Ok(Success::Delete { revision, index, deleted, previous: None })
         }
         Op::Lease(LeaseOp::List(_)) => leases(ok),
-        Op::Lease(_) => lease(ok).map(Success::Lease),
+        Op::Lease(_) | Op::Ttl { .. } => lease(ok).map(Success::Lease),
+        Op::Expiring { write, .. } => decode_success(&write.plain(), ok.0),
+        Op::Queue(_) => queue::written(ok),
+        Op::Queues(_) => queue::queues(ok),
+        Op::QueueItems(_) => queue::items(ok),
         Op::Resolve { .. } => resolve::resolved(ok),
         Op::Compact { .. } => {
             let [revision, index, oldest] = ok.pick(["revision", "index", "oldest"])?;
@@ -155,7 +160,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
             Ok(Success::Compact { revision, index, oldest: uint(oldest)? })
         }
         Op::Tokens => tokens(ok),
-        Op::Access(_) => {
+        Op::Access(_) | Op::Touch { .. } => {
             let [revision, index] = ok.pick(["revision", "index"])?;
             let revision = uint(revision)?;
             let index = uint(index)?;

@@ -28,8 +28,11 @@ fn any_success(ok: Map<'_>) -> Result<Success, String> {
     let names =
         ["revision", "index", "length", "number", "swapped", "succeeded", "oldest", "lease"];
     let [revision, index, length, number, swapped, succeeded, oldest, lease] = ok.pick(names)?;
-    let [deleted, previous, value, entries, results] =
-        ok.pick(["deleted", "previous", "entry", "entries", "results"])?;
+    let [deleted, previous, value, entries, results, item] =
+        ok.pick(["deleted", "previous", "entry", "entries", "results", "item"])?;
+    if item.raw.is_some() {
+        return super::queue::written(ok);
+    }
     if lease.raw.is_some() {
         return super::lease(ok).map(Success::Lease);
     }

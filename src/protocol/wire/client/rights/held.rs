@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::ranges::{RoleKeys, cover};
 use super::{Listing, Need, refusal};
-use crate::wire::client::{Failure, Grant, KeyRange, Lease, Role};
+use crate::wire::client::{Failure, Grant, KeyRange, Lease, QueueKey, Role};
 
 /// What a caller may do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +33,13 @@ impl Rights {
             Need::WriteKey(key) => writable.any(|keys| keys.has(key)),
             Need::Read(keys) => cover(&readable, keys),
             Need::Write(keys) => cover(&writable, keys),
+            Need::Queue(Role::Reader, name) => {
+                cover(&readable, &KeyRange::Prefix(QueueKey::folder(name)))
+            }
+            Need::Queue(_, name) => {
+                let keys = KeyRange::Prefix(QueueKey::folder(name));
+                cover(&readable, &keys) && cover(&writable, &keys)
+            }
             Need::Role(role) => Role::Writer.includes(*role),
         }
     }

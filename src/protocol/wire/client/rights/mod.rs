@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::{AccessOp, Failure, Grant, KeyRange, Lease, Role};
+use super::{AccessOp, Failure, Grant, KeyRange, Lease, QueueKey, Role};
 
 mod held;
 mod ranges;
@@ -32,6 +32,8 @@ pub enum Need {
     ReadKey(Bytes),
     /// The right to write this key.
     WriteKey(Bytes),
+    /// This role for all items of the queue with this name. Its counter is a key of its own.
+    Queue(Role, String),
     /// At least this role, regardless of keys.
     Role(Role),
 }
@@ -54,7 +56,7 @@ impl Need {
         match self {
             Self::Read(_) | Self::ReadKey(_) => Role::Reader,
             Self::Write(_) | Self::WriteKey(_) => Role::Writer,
-            Self::Role(role) => *role,
+            Self::Queue(role, _) | Self::Role(role) => *role,
         }
     }
 }
@@ -70,6 +72,10 @@ impl Grant {
                     self.has(keys) || self.resources().any(|it| it.is_listed_by(keys))
                 }
                 Need::Write(keys) => self.has(keys),
+                Need::Queue(_, name) => {
+                    self.has(&KeyRange::Prefix(QueueKey::folder(name)))
+                        || self.resources().any(|it| it.has_queue(name))
+                }
                 Need::Role(_) => true,
             }
     }

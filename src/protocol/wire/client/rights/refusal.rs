@@ -52,6 +52,8 @@ fn action(need: &Need) -> String {
             "do this, which affects all keys".to_owned()
         }
         Need::Write(keys) => format!("write {}", shown_range(keys)),
+        Need::Queue(Role::Reader, name) => format!("read the queue {}", shown(name.as_bytes())),
+        Need::Queue(_, name) => format!("use the queue {}", shown(name.as_bytes())),
         Need::Role(_) => "do this".to_owned(),
     }
 }
@@ -60,6 +62,7 @@ fn start_of(need: &Need) -> &[u8] {
     match need {
         Need::ReadKey(key) | Need::WriteKey(key) => key,
         Need::Read(keys) | Need::Write(keys) => keys.start(),
+        Need::Queue(_, name) => name.as_bytes(),
         Need::Role(_) => &[],
     }
 }
@@ -71,6 +74,9 @@ fn covers(prefixes: Vec<Bytes>, need: &Need) -> bool {
 
 /// The queue, lock or election whose grant covers the keys of a need.
 fn resource_of(need: &Need) -> Option<(ResourceKind, &[u8])> {
+    if let Need::Queue(_, name) = need {
+        return Some((ResourceKind::Queue, name.as_bytes()));
+    }
     let (kind, path) = ResourceKind::ALL.into_iter().find_map(|kind| {
         Some((kind, start_of(need).strip_prefix(kind.as_str().as_bytes())?.strip_prefix(b"/")?))
     })?;

@@ -122,6 +122,12 @@ impl<'a> Resource<'a> {
         }
     }
 
+    /// Whether this is the queue with that name, or has it as its default dead queue.
+    pub(crate) fn has_queue(&self, name: &str) -> bool {
+        let rest = name.as_bytes().strip_prefix(self.name);
+        self.kind == ResourceKind::Queue && rest.is_some_and(|rest| rest.is_empty() || rest == DEAD)
+    }
+
     /// Whether a range consists of a single key of this resource, as etcd's API writes one.
     pub(crate) fn has(&self, keys: &KeyRange) -> bool {
         let KeyRange::Between { start, end } = keys else { return false };

@@ -89,6 +89,7 @@ impl Model {
                 let resolved = self.resolve(session, id);
                 return Ok(Success::Resolved(Box::new(resolved)));
             }
+            Command::Due { .. } => unreachable!("`queues.rs` has those"),
             Command::By { .. } => unreachable!("`access.rs` has those"),
             Command::LimitReplies { bytes } => self.reply_limit = bytes,
             Command::Write { session: 0, op, .. } => return self.execute_within_quotas(op),
@@ -251,6 +252,10 @@ impl Model {
                 Ok(Success::Lease(Lease { lease, ttl_ms, ..Lease::default() }))
             }
             WriteOp::RevokeLease { lease } => self.end_lease(lease),
+            WriteOp::Queue { .. } => unreachable!("`queues.rs` has those"),
+            WriteOp::Expiring { .. } | WriteOp::Touch { .. } => {
+                unreachable!("`expiry.rs` has those")
+            }
             WriteOp::Update { .. } => unreachable!("`etcd.rs` has those"),
             WriteOp::EndLeaseWhenEmpty { .. } => unreachable!("`leases.rs` has those"),
             WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {

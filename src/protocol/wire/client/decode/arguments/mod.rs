@@ -5,13 +5,15 @@ use bytes::Bytes;
 use super::{bad, scan};
 use crate::types::NodeId;
 use crate::wire::client::{
-    Admin, Append, CompareAndSwap, Consistency, Delete, ErrorCode, Expect, Failure, Get, Hello,
-    Increment, LeaseOp, Limits, MAX_DEPTH, Op, Put, Relay, WatchOp, argument_names,
+    Admin, Append, CompareAndSwap, Consistency, Delete, ErrorCode, Expect, Expiring, Failure, Get,
+    Hello, Increment, LeaseOp, Limits, MAX_DEPTH, Op, Put, Relay, WatchOp, argument_names,
 };
 use crate::wire::scan::{Reader, Token};
 
 mod access;
+mod expiry;
 mod lease;
+mod queue;
 mod watch;
 
 /// How many characters of a client's invalid text an error message quotes.
@@ -50,6 +52,16 @@ impl<'a> Arguments<'a, '_> {
             "range" => self.range(),
             "delete_range" => self.delete_range(),
             "transaction" => self.transaction(),
+            "touch" => self.touch(),
+            "queue_put" => self.queue_put(),
+            "queue_take" => self.queue_take(),
+            "queue_acknowledge" => self.queue_acknowledge(),
+            "queue_give_back" => self.queue_give_back(),
+            "queue_retry" => self.queue_retry(),
+            "queue_remove" => self.queue_remove(),
+            "ttl" => self.ttl(),
+            "queues" => self.queues(),
+            "queue_items" => self.queue_items(),
             "lease_grant" => self.lease_grant(),
             "lease_keep_alive" => self.lease(LeaseOp::KeepAlive),
             "lease_revoke" => self.lease(LeaseOp::Revoke),
@@ -170,12 +182,16 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn put(&mut self) -> Result<Op, Failure> {
-        let [key, value, lease, previous] = self.pick(argument_names::PUT)?;
+        let [key, value, lease, previous, ttl_ms] = self.pick(argument_names::PUT)?;
         let key = self.key(key)?;
         let value = self.value("value", value)?;
         let lease = uint(self.op, "lease", lease)?;
         let return_previous = self.flag("return_previous", previous)?;
-        Ok(Op::Put(Put { key, value, lease, return_previous }))
+        let put = Put { key, value, lease, return_previous };
+        match self.ttl_ms(ttl_ms)? {
+            None => Ok(Op::Put(put)),
+            Some(ttl_ms) => self.expiring(Expiring::Put(put), ttl_ms),
+        }
     }
 
     fn append(&mut self) -> Result<Op, Failure> {
@@ -227,13 +243,17 @@ impl<'a> Arguments<'a, '_> {
 
     /// `expect` and `value` are both required, because nil has a meaning for each of them.
     fn compare_and_swap(&mut self) -> Result<Op, Failure> {
-        let [key, expect, value] = self.pick(argument_names::COMPARE_AND_SWAP)?;
+        let [key, expect, value, ttl_ms] = self.pick(argument_names::COMPARE_AND_SWAP)?;
         let key = self.key(key)?;
         let expect = self.expect(self.present("expect", expect)?)?;
         let raw = self.present("value", value)?;
         let value =
             if given(Some(raw)).is_none() { None } else { Some(self.value("value", Some(raw))?) };
-        Ok(Op::CompareAndSwap(CompareAndSwap { key, expect, value }))
+        let swap = CompareAndSwap { key, expect, value };
+        match self.ttl_ms(ttl_ms)? {
+            None => Ok(Op::CompareAndSwap(swap)),
+            Some(ttl_ms) => self.expiring(Expiring::CompareAndSwap(swap), ttl_ms),
+        }
     }
 
     fn expect(&self, raw: &'a [u8]) -> Result<Expect, Failure> {
@@ -263,10 +283,14 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn increment(&mut self) -> Result<Op, Failure> {
-        let [key, by] = self.pick(argument_names::INCREMENT)?;
+        let [key, by, ttl_ms] = self.pick(argument_names::INCREMENT)?;
         let key = self.key(key)?;
         let by = int(self.op, "by", by)?.unwrap_or(1);
-        Ok(Op::Increment(Increment { key, by }))
+        let increment = Increment { key, by };
+        match self.ttl_ms(ttl_ms)? {
+            None => Ok(Op::Increment(increment)),
+            Some(ttl_ms) => self.expiring(Expiring::Increment(increment), ttl_ms),
+        }
     }
 
     pub(super) fn pick<const N: usize>(
@@ -307,6 +331,11 @@ impl<'a> Arguments<'a, '_> {
         }
         let message = format!("{}: {name} is {} bytes, the limit is {limit}", self.op, bytes.len());
         Err(Failure::new(ErrorCode::TooLarge, message))
+    }
+
+    /// An unsigned integer for which 0 is not the same as absent.
+    fn optional(&self, name: &str, raw: Raw<'a>) -> Result<Option<u64>, Failure> {
+        given(raw).map(|_| uint(self.op, name, raw)).transpose()
     }
 
     pub(super) fn flag(&self, name: &str, raw: Raw<'a>) -> Result<bool, Failure> {
