@@ -312,10 +312,10 @@ pub(crate) static CAMPAIGNS: [Step; 9] = [
     },
     Step {
         name: "search",
-        summary: "no drawn call costs a node three times its charge, in 5,000 cases",
+        summary: "no drawn call costs a node far more than its charge, in two sweeps of all calls",
         needs: &[prerequisites::C],
         work: Work::Alone(
-            "QUORATE_SEED=${QUORATE_SEED:-$(date +%s)} QUORATE_CASES=5000 QUORATE_RATIO=3 \
+            "QUORATE_SEED=${QUORATE_SEED:-$(date +%s)} QUORATE_SWEEPS=2 \
              cargo test --test search -- --ignored --nocapture",
         ),
     },

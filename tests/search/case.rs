@@ -10,9 +10,6 @@ use std::str::FromStr;
 use quorate_protocol::random::Random;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// How many seeds in a row draw the same store, so that they can share a node.
-pub(crate) const SEEDS_PER_STORE: usize = 20;
-
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Case {
     pub(crate) seed: u64,
@@ -38,20 +35,9 @@ impl Case {
         Self { seed: self.seed, changes: self.changes.clone().into_iter().chain(changes).collect() }
     }
 
-    /// The case with the next value of one choice, if there is one.
-    pub(crate) fn raised(&self, made: &Choices, path: &str) -> Option<Self> {
-        let next = made.get(path).filter(|it| it.value + 1 < it.count)?.value + 1;
-        Some(self.with([(path.to_owned(), next)].into_iter()))
-    }
-
-    /// The case with a few other choices. It keeps its calls, and often its store.
+    /// The case with a few other choices. It keeps its call and its store.
     pub(crate) fn changed(&self, made: &Choices, random: &mut Random) -> Self {
-        let keeps_store = below(random, 3) > 0;
-        let is_kept = |path: &str| {
-            path == "a.call"
-                || path.ends_with("doubled")
-                || keeps_store && path.starts_with("store")
-        };
+        let is_kept = |path: &str| path == "a.call" || path == "store";
         let open: Vec<_> =
             made.iter().filter(|(path, it)| it.count > 1 && !is_kept(path)).collect();
         self.with((0..1 + open.len() / 8).map(|_| {
@@ -105,8 +91,7 @@ impl<'a> Draw<'a> {
         count: usize,
         usual: impl FnOnce(&mut Random) -> usize,
     ) -> usize {
-        let seeds = if path.starts_with("store") { SEEDS_PER_STORE as u64 } else { 1 };
-        let mut random = Random::new(xxh3_64_with_seed(path.as_bytes(), self.case.seed / seeds));
+        let mut random = Random::new(xxh3_64_with_seed(path.as_bytes(), self.case.seed));
         let value = self.case.changes.get(path).copied().unwrap_or_else(|| usual(&mut random));
         let value = value.min(count - 1);
         self.made.insert(path.to_owned(), Choice { value, count });
@@ -117,17 +102,22 @@ impl<'a> Draw<'a> {
         all[self.choose(path, all.len(), |random| below(random, all.len()))].clone()
     }
 
+    /// One of `all`, and `usual` unless the case has changed it.
+    pub(crate) fn given<T: Copy + PartialEq>(&mut self, path: &str, all: &[T], usual: T) -> T {
+        all[self.choose(path, all.len(), |_| all.iter().position(|it| *it == usual).unwrap_or(0))]
+    }
+
     pub(crate) fn chance(&mut self, path: &str, percent: usize) -> bool {
         self.choose(path, 2, |random| usize::from(below(random, 100) < percent)) == 1
     }
 
-    /// `most`, or a half of it, or a quarter, and so on down to 1. The two ends are the most likely.
-    pub(crate) fn size(&mut self, path: &str, most: usize) -> usize {
+    /// `most` in `percent` of the cases, and otherwise mostly 1. A few are a half of it, or a quarter, and so on.
+    pub(crate) fn size(&mut self, path: &str, most: usize, percent: usize) -> usize {
         let top = most.ilog2() as usize;
-        let level = self.choose(path, top + 1, |random| match below(random, 10) {
-            0..3 => 0,
-            3..7 => top,
-            _ => below(random, top + 1),
+        let level = self.choose(path, top + 1, |random| match below(random, 100) {
+            drawn if drawn < percent => top,
+            90.. => below(random, top + 1),
+            _ => 0,
         });
         most >> (top - level)
     }

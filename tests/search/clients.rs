@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -18,7 +17,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
 use crate::grammar::Protocol;
-use crate::plan::{Damage, Reading, Step};
+use crate::plan::{Damage, Step};
 use crate::term::{Field, Term};
 
 /// The node may close a connection at any time, which ends its client.
@@ -56,7 +55,8 @@ impl Clients {
         let varies = |it: &Term| {
             usize::from(matches!(it, Term::Counter(2..) | Term::Name(_) | Term::Key(_, 2..)))
         };
-        let affordable = (30_000 / step.messages / step.request.sum(|_| 1)).clamp(1, step.count);
+        let affordable = (30_000 / step.request.sum(|_| 1)).min((16 << 20) / step.request.bytes());
+        let affordable = (affordable / step.messages).clamp(1, step.count);
         let distinct = if step.request.sum(varies) == 0 { 1 } else { affordable };
         Arc::new(Self {
             step: step.clone(),
@@ -77,8 +77,8 @@ impl Clients {
 
     async fn run(&self, connection: usize) -> Outcome {
         let socket = TcpSocket::new_v4()?;
-        if self.step.reading != Reading::All && !self.step.is_grpc() {
-            socket.set_recv_buffer_size(16 << 10)?;
+        if !self.step.is_grpc() {
+            socket.set_recv_buffer_size(64 << 10)?;
         }
         let socket = socket.connect(self.target.address).await?;
         socket.set_nodelay(true)?;
@@ -170,7 +170,7 @@ impl Clients {
 
     /// Opens all calls at once. A stream of requests stays open.
     async fn grpc(&self, socket: TcpStream, requests: &[Request]) -> Outcome {
-        let window = if self.step.reading == Reading::All { 1 << 20 } else { 1 << 10 };
+        let window = if self.step.read_bytes > 0 { 256 << 10 } else { 1 << 10 };
         let mut builder = h2::client::Builder::new();
         builder.data_frame_budget(64 << 20).initial_window_size(window);
         let handshake =
@@ -204,11 +204,13 @@ impl Clients {
         }
     }
 
+    pub(crate) fn have_stopped_reading(&self) -> bool {
+        self.received_bytes.load(Relaxed) >= self.step.read_bytes
+    }
+
     async fn wait_to_read(&self) {
-        match self.step.reading {
-            Reading::All if self.received_bytes.load(Relaxed) < self.step.read_bytes => {}
-            Reading::Slowly => tokio::time::sleep(Duration::from_secs(1)).await,
-            Reading::All | Reading::Nothing => pending().await,
+        if self.have_stopped_reading() {
+            pending().await
         }
     }
 

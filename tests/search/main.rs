@@ -1,9 +1,9 @@
 //! Searches for calls that cost a node far more than it charges for them.
 //!
-//! A seed draws a store and one or two calls from [the grammar](grammar) of all protocols. [Clients](clients)
-//! repeat these calls at a real [node], which is measured from outside. The search first tries the
-//! seeds in order, at a small size. Then it also climbs: it doubles and changes the most promising case
-//! of each call. CONTRIBUTING.md lists the variables that steer it.
+//! A seed takes a store, a call of [the grammar](grammar) and a way to send it from [the sweep](sweep), and
+//! draws the call's fields. [Clients](clients) repeat the call at a real [node], which is measured from
+//! outside. A long search also climbs: it changes the cases that came nearest to a find.
+//! CONTRIBUTING.md lists the variables that steer it.
 //!
 //! It leaves out followers, restarts, TLS, tokens, compressed requests and full disks.
 
@@ -14,23 +14,30 @@ mod clients;
 mod grammar;
 mod node;
 mod plan;
+mod sweep;
 mod term;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use case::Case;
 use node::{Cost, Rig};
 use plan::Plan;
 use quorate_protocol::random::Random;
 
-/// How many seeds are tried before the first climb. These cases do not depend on any measurement, so
-/// CI runs the same ones on every machine.
-const FIRST_CASES: usize = 80;
-/// A find has at least this ratio of cost to charge. CI's cases stay far below it.
-const USUAL_RATIO: f64 = 4.0;
+/// Without `QUORATE_SWEEPS`, this many seeds are tried, and nothing climbs. So CI runs the same cases on
+/// every machine.
+const BRIEF_SEEDS: usize = 4 * sweep::SEEDS_PER_STORE;
+/// A find has at least this ratio. A brief search leaves room for the noise of a busy machine.
+const LEAST_RATIO: f64 = 1.0;
+const BRIEF_LEAST_RATIO: f64 = 2.5;
 /// How many random changes one climb tries.
-const CHANGES: usize = 5;
+const CHANGES: usize = 3;
+
+/// How many cases were measured.
+static CASES: AtomicUsize = AtomicUsize::new(0);
 
 /// A case that was measured.
 #[derive(Clone)]
@@ -44,20 +51,36 @@ struct Search {
     rig: Rig,
     random: Random,
     least_ratio: f64,
-    /// How many cases were measured.
-    cases: usize,
-    /// The most promising case of each kind, and how often a climb has started from that kind.
-    best: BTreeMap<String, (Tried, u32)>,
     /// The first find of each kind.
     finds: BTreeMap<String, Tried>,
 }
 
 impl Search {
+    async fn new(seed: u64, least_ratio: f64) -> Self {
+        let binary =
+            variable("QUORATE_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
+        let rig = Rig::new(binary).await;
+        println!("A put may wait for {} ms of work.", rig.free_wait_ms);
+        Self { rig, random: Random::new(seed), least_ratio, finds: BTreeMap::new() }
+    }
+
+    /// Tries the seeds, and returns the case that came nearest to a find.
+    async fn try_all(&mut self, seeds: &[u64]) -> Option<Tried> {
+        let only: String = variable("QUORATE_ONLY").unwrap_or_default();
+        let mut misses = Vec::new();
+        for case in seeds.iter().copied().map(Case::of) {
+            let kind = Plan::of(&case, &self.rig.spare_address).kind();
+            if only.split(',').any(|it| kind.contains(it)) {
+                misses.extend(self.judge(case).await);
+            }
+        }
+        misses.into_iter().max_by(|a, b| a.cost.ratio().total_cmp(&b.cost.ratio()))
+    }
+
     async fn measure(&mut self, case: Case) -> Tried {
         let plan = Plan::of(&case, &self.rig.spare_address);
         let cost = self.rig.measure(&plan).await;
-        self.cases += 1;
-        println!("{} [{case}] {}: {cost}", self.cases, plan.kind());
+        println!("{} [{case}] {}: {cost}", CASES.fetch_add(1, Relaxed) + 1, plan.kind());
         Tried { case, plan, cost }
     }
 
@@ -67,57 +90,28 @@ impl Search {
         Some(self.measure(case.clone()).await).filter(|it| it.cost.ratio() >= self.least_ratio)
     }
 
-    /// Measures a case, and keeps it if it is a find, or the best of its kind.
-    async fn judge(&mut self, case: Case) -> Tried {
-        let mut tried = self.measure(case).await;
-        let kind = tried.plan.kind();
-        if tried.cost.ratio() >= self.least_ratio && !self.finds.contains_key(&kind) {
-            // Noise does not strike three times in a row.
-            if self.confirm(&tried.case).await.is_some()
-                && let Some(find) = self.confirm(&tried.case).await
-            {
-                println!("FOUND after {} cases: {}", self.cases, report(&find));
-                self.finds.insert(kind.clone(), find);
-            } else {
-                tried.cost = Cost::default();
-            }
+    /// Measures a case, and keeps it if it is a new find. Returns it if it is too cheap for one.
+    async fn judge(&mut self, case: Case) -> Option<Tried> {
+        let tried = self.measure(case).await;
+        if tried.cost.ratio() < self.least_ratio {
+            return Some(tried);
         }
-        let (best, _) = self.best.entry(kind).or_insert_with(|| (tried.clone(), 0));
-        if tried.cost.promise() > best.cost.promise() {
-            *best = tried.clone();
+        let kind = format!("{} by {}", tried.plan.kind(), tried.cost.measure());
+        if !self.finds.contains_key(&kind)
+            && let Some(find) = self.confirm(&tried.case).await
+        {
+            println!("FOUND after {} cases: {}", CASES.load(Relaxed), report(&find));
+            self.finds.insert(kind, find);
         }
-        tried
+        None
     }
 
-    /// Climbs from the most promising kind. Each climb lowers a kind's rank, so that others get a turn.
-    async fn climb(&mut self) {
-        let rank =
-            |(best, climbs): &(Tried, u32)| best.cost.promise() / (1.0 + 2.0 * f64::from(*climbs));
-        let open = self.best.iter_mut().filter(|(kind, _)| !self.finds.contains_key(*kind));
-        let Some((kind, (best, climbs))) = open.max_by(|a, b| rank(a.1).total_cmp(&rank(b.1)))
-        else {
-            return;
-        };
-        *climbs += 1;
-        let (kind, mut best) = (kind.clone(), best.clone());
-        for choice in [plan::CALLS_DOUBLED, plan::STORE_DOUBLED] {
-            while !self.finds.contains_key(&kind)
-                && let Some(double) = best.case.raised(&best.plan.choices, choice)
-            {
-                let double = self.judge(double).await;
-                if double.cost.promise() < 1.2 * best.cost.promise() {
-                    break;
-                }
-                best = double;
-            }
-        }
+    /// Changes a case, and goes on from each change that raises its ratio.
+    async fn climb(&mut self, mut best: Tried) {
         for _ in 0..CHANGES {
-            if self.finds.contains_key(&kind) {
-                return;
-            }
             let changed = best.case.changed(&best.plan.choices, &mut self.random);
-            let changed = self.judge(changed).await;
-            if changed.cost.promise() > best.cost.promise() {
+            let Some(changed) = self.judge(changed).await else { return };
+            if changed.cost.ratio() > best.cost.ratio() {
                 best = changed;
             }
         }
@@ -147,35 +141,46 @@ fn variable<T: FromStr>(name: &str) -> Option<T> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is not valid: {text}")))
 }
 
-#[tokio::test]
+/// Takes runs of seeds until none is left, and returns the reports of its finds.
+#[tokio::main(flavor = "current_thread")]
+async fn sweep(seeds: &[u64], next_run: &AtomicUsize, is_brief: bool) -> Vec<String> {
+    let least_ratio = if is_brief { BRIEF_LEAST_RATIO } else { LEAST_RATIO };
+    let mut search = Search::new(seeds[0], least_ratio).await;
+    while let Some(run) = seeds.chunks(sweep::SEEDS_PER_STORE).nth(next_run.fetch_add(1, Relaxed)) {
+        let nearest = search.try_all(run).await;
+        if let Some(nearest) = nearest.filter(|it| !is_brief && it.cost.ratio() > 0.6 * LEAST_RATIO)
+        {
+            search.climb(nearest).await;
+        }
+    }
+    search.finds.values().map(report).collect()
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn repeat(case: Case) {
+    let mut search = Search::new(case.seed, LEAST_RATIO).await;
+    let tried = search.measure(case).await;
+    println!("{}", report(&tried));
+    assert!(tried.cost.ratio() < LEAST_RATIO, "shrunk to {}", report(&search.shrink(tried).await));
+}
+
+#[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn no_case_costs_far_more_than_its_charge() {
-    let binary = variable("QUORATE_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
-    let first_seed = variable("QUORATE_SEED").unwrap_or(0);
-    let mut search = Search {
-        rig: Rig::new(binary),
-        random: Random::new(first_seed),
-        least_ratio: variable("QUORATE_RATIO").unwrap_or(USUAL_RATIO),
-        cases: 0,
-        best: BTreeMap::new(),
-        finds: BTreeMap::new(),
-    };
-    if let Some(case) = variable::<Case>("QUORATE_CASE") {
-        let tried = search.measure(case).await;
-        println!("{}", report(&tried));
-        let is_find = tried.cost.ratio() >= search.least_ratio;
-        assert!(!is_find, "shrunk to {}", report(&search.shrink(tried).await));
-        return;
+fn no_case_costs_far_more_than_its_charge() {
+    if let Some(case) = variable("QUORATE_CASE") {
+        return repeat(case);
     }
-    let (most, mut seeds) = (variable("QUORATE_CASES").unwrap_or(FIRST_CASES), first_seed..);
-    while search.cases < most {
-        if search.cases >= FIRST_CASES {
-            search.climb().await;
-        }
-        for seed in seeds.by_ref().take(case::SEEDS_PER_STORE) {
-            search.judge(Case::of(seed)).await;
-        }
-    }
-    let finds: Vec<String> = search.finds.values().map(report).collect();
+    let sweeps: Option<usize> = variable("QUORATE_SWEEPS");
+    let count = sweeps.map_or(BRIEF_SEEDS, |it| it * sweep::SWEEP.len());
+    let seeds: Vec<u64> = (variable("QUORATE_SEED").unwrap_or(0)..).take(count).collect();
+    println!("The search tries {count} seeds.");
+    // A case mostly waits, so a core has time for two.
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let (nodes, next_run) = (if sweeps.is_some() { 2 * cores } else { 1 }, AtomicUsize::new(0));
+    let finds: Vec<String> = std::thread::scope(|scope| {
+        let start = |_| scope.spawn(|| sweep(&seeds, &next_run, sweeps.is_none()));
+        let threads: Vec<_> = (0..nodes).map(start).collect();
+        threads.into_iter().flat_map(|it| it.join().expect("a search ends well")).collect()
+    });
     assert!(finds.is_empty(), "repeat and shrink each with its variable:\n{}", finds.join("\n"));
 }

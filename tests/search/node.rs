@@ -1,11 +1,14 @@
 //! Runs a plan on a node of 256 MiB, and measures what it costs and what the node charges.
 //!
 //! * **Memory.** The cost is the rise of the process's peak, from `/proc`. The charge is the rise of the
-//!   peak of the parts that the node's metrics name.
+//!   peak of the parts that the node's metrics name. For held calls, what remains at rest counts too.
 //! * **Work.** The cost is the processor time that the node spends while one small put of another client
 //!   waits. That does not grow when the machine is busy. Nothing excuses it, so it has no charge.
+//!
+//! Every case has enough calls to harm a node, but is cut short unless its ratio rises.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -17,7 +20,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use prost::Message;
 use quorate_etcd::messages::{
-    DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, Session, TxnRequest,
+    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp, Session,
+    TxnRequest,
 };
 use quorate_harness::grpc::{Grpc, PUT, entry};
 use quorate_harness::{TIMEOUT, free_addresses};
@@ -29,19 +33,19 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::clients::{Clients, Target};
-use crate::plan::{Family, LEASES, Plan, Turnover};
+use crate::plan::{Family, LEASES, Plan};
+use crate::sweep::{Store, Way};
 
 const MIB: u64 = 1 << 20;
 /// The node is told that it has this much, and is killed if it uses more.
 const MEMORY_BYTES: u64 = 256 * MIB;
-/// What any case may cost beyond its charge: a node plans 16 MiB for its log.
-const FREE_BYTES: u64 = 16 * MIB;
-const FREE_WAIT_MS: u64 = 500;
-/// A case ends once the node has worked this long for it.
-const MOST_WORK_MS: u64 = 5_000;
+/// What any case may cost beyond its charge: a node plans this much for its log and a checkpoint.
+const FREE_BYTES: u64 = 50 * MIB;
+/// A case ends at this ratio, which leaves no doubt.
+const MOST_RATIO: f64 = 3.0;
 /// A step ends after this many puts in a row during which nothing else has happened.
 const QUIET_ROUNDS: usize = 3;
-const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE: Duration = Duration::from_millis(15);
 
 #[derive(Clone, Default)]
 pub(crate) struct Cost {
@@ -49,26 +53,34 @@ pub(crate) struct Cost {
     charged_bytes: u64,
     /// The most work during one put.
     wait_ms: u64,
+    free_wait_ms: u64,
     work_ms: u64,
     has_died: bool,
     answer: String,
 }
 
 impl Cost {
-    /// The cost, divided by the charge and by what is free.
+    /// The cost beyond the charge, divided by what is free.
     pub(crate) fn ratio(&self) -> f64 {
-        self.ratio_with(1.0)
+        if self.has_died { f64::INFINITY } else { self.memory_ratio().max(self.work_ratio()) }
     }
 
-    /// The ratio with less for free, which shows the same fault in a small case.
-    pub(crate) fn promise(&self) -> f64 {
-        self.ratio_with(0.25)
+    pub(crate) fn measure(&self) -> &'static str {
+        if self.memory_ratio() < self.work_ratio() { "work" } else { "memory" }
     }
 
-    fn ratio_with(&self, free: f64) -> f64 {
-        let memory = self.bytes as f64 / (self.charged_bytes as f64 + free * FREE_BYTES as f64);
-        let work = self.wait_ms as f64 / (free * FREE_WAIT_MS as f64);
-        if self.has_died { f64::INFINITY } else { memory.max(work) }
+    /// The allocator may add a quarter to what is charged.
+    fn memory_ratio(&self) -> f64 {
+        self.bytes.saturating_sub(self.charged_bytes * 5 / 4) as f64 / FREE_BYTES as f64
+    }
+
+    fn work_ratio(&self) -> f64 {
+        self.wait_ms as f64 / self.free_wait_ms.max(1) as f64
+    }
+
+    fn deserves_more_time(&self) -> bool {
+        let most_ms = self.free_wait_ms as f64 * (0.25 + 2.0 * self.ratio());
+        self.ratio() < MOST_RATIO && (self.work_ms as f64) < most_ms
     }
 }
 
@@ -90,13 +102,17 @@ pub(crate) struct Rig {
     addresses: Vec<String>,
     /// Belongs to this process, and nobody listens on it.
     pub(crate) spare_address: String,
+    /// How long a put may wait: half as long as this build needs, on this machine, to start with many keys.
+    pub(crate) free_wait_ms: u64,
 }
 
 impl Rig {
-    pub(crate) fn new(binary: PathBuf) -> Self {
+    pub(crate) async fn new(binary: PathBuf) -> Self {
         let mut addresses = free_addresses(3);
         let spare_address = addresses.remove(2);
-        Self { binary, node: None, addresses, spare_address }
+        let mut rig = Self { binary, node: None, addresses, spare_address, free_wait_ms: 0 };
+        rig.free_wait_ms = Node::start(&rig, Store::ManyKeys).await.process.work_ms() / 2;
+        rig
     }
 
     pub(crate) fn stop_node(&mut self) {
@@ -107,10 +123,10 @@ impl Rig {
         let kept = self.node.take().filter(|node| node.store == plan.store);
         let node = match kept {
             Some(node) => node,
-            None => Node::start(Process::start(self), &self.addresses[0], &plan.store).await,
+            None => Node::start(self, plan.store).await,
         };
-        let (cost, has_settled) = node.measure(plan).await;
-        if has_settled && timeout(TIMEOUT, node.is_as_new()).await == Ok(true) {
+        let cost = node.measure(plan).await;
+        if !cost.has_died && timeout(TIMEOUT / 10, node.is_as_new()).await == Ok(true) {
             self.node = Some(node);
         }
         cost
@@ -122,14 +138,16 @@ struct Node {
     target: Target,
     /// The modest client.
     client: Grpc,
-    store: Vec<Family>,
+    store: Store,
     /// The memory and the data, right after the store was filled.
     first_bytes: (u64, u64),
+    free_wait_ms: u64,
 }
 
 /// What a node says about its memory.
 #[derive(Clone, Copy, Default)]
 struct Charge {
+    /// With the history.
     data_bytes: u64,
     /// For streams, requests and replies.
     held_bytes: u64,
@@ -147,7 +165,8 @@ struct Gauges {
 }
 
 impl Node {
-    async fn start(process: Process, address: &str, store: &[Family]) -> Self {
+    async fn start(rig: &Rig, store: Store) -> Self {
+        let (process, address) = (Process::start(rig), rig.addresses[0].as_str());
         let began = Instant::now();
         while get(address, "/readyz").await.is_none() {
             assert!(began.elapsed() < 4 * TIMEOUT, "the node did not start: {}", process.log());
@@ -164,14 +183,19 @@ impl Node {
             }
         };
         let session = timeout(4 * TIMEOUT, opened).await.expect("a session");
-        let status = get(address, "/v1/status").await.expect("the status");
-        let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
         let address = address.parse().expect("an address");
-        let target = Target { address, store: status["store"].as_u64().unwrap_or(0), session };
-        let mut node = Self { process, target, client, store: store.to_vec(), first_bytes: (0, 0) };
+        let target = Target { address, store: status(address, "store").await, session };
+        let mut node = Self {
+            process,
+            target,
+            client,
+            store,
+            first_bytes: (0, 0),
+            free_wait_ms: rig.free_wait_ms,
+        };
         let grants = (1..).take(LEASES).map(|id| LeaseGrantRequest { ttl: 3_600, id });
         join_all(grants.map(|it| node.call("/etcdserverpb.Lease/LeaseGrant", it))).await;
-        node.fill(0).await;
+        node.fill().await;
         node.settle(&[], &Gauges::default()).await;
         node.first_bytes =
             (node.process.bytes(), node.charge().await.unwrap_or_default().data_bytes);
@@ -183,10 +207,9 @@ impl Node {
         call.message().await.is_ok()
     }
 
-    /// Writes the store's keys, with other names for each `generation`, until the node refuses.
-    async fn fill(&self, generation: usize) {
-        for family in &self.store {
-            let family = Family { number: family.number + 10 * generation, ..*family };
+    /// Writes the store's keys, until the node refuses.
+    async fn fill(&self) {
+        for family in Family::all_of(self.store) {
             let put = |index: usize| {
                 let (key, value) =
                     (family.key(index).into(), vec![b'v'; family.value_bytes].into());
@@ -215,8 +238,8 @@ impl Node {
             match part {
                 // Nobody is charged for the first, and the second is the kernel's memory.
                 "other" | "sockets" => continue,
-                "data" => charge.data_bytes = bytes,
-                "history" | "connections" => {}
+                "data" | "history" => charge.data_bytes += bytes,
+                "connections" => {}
                 _ => charge.held_bytes += bytes,
             }
             charge.all_bytes += bytes;
@@ -224,47 +247,52 @@ impl Node {
         Some(charge)
     }
 
-    /// Returns the cost, and whether the node came to rest.
-    async fn measure(&self, plan: &Plan) -> (Cost, bool) {
+    async fn measure(&self, plan: &Plan) -> Cost {
         let clients: Vec<_> =
             plan.steps.iter().map(|step| Clients::of(step, self.target)).collect();
         let (gauges, mut tasks) = (Gauges::default(), JoinSet::new());
-        let charged_bytes = self.charge().await.expect("the metrics").all_bytes;
+        let charged_bytes = self.charge().await.unwrap_or_default().all_bytes;
         let (bytes, began_ms) = (self.process.bytes(), self.process.work_ms());
         self.process.watch.peak_bytes.store(bytes, Relaxed);
-        let steps = async {
-            for (index, step) in plan.steps.iter().enumerate() {
-                clients[index].start(&mut tasks);
-                self.settle(&clients, &gauges).await;
-                // A turnover takes long, and shows nothing if no call is open.
-                let is_open = step.distrusts_node || gauges.held_bytes.load(Relaxed) > 8 << 10;
-                if step.then != Turnover::Nothing && is_open {
-                    self.turn_over(step.then, index + 1).await;
-                    self.settle(&clients, &gauges).await;
-                }
-            }
-        };
-        let is_running =
-            || self.process.bytes() > 0 && self.process.work_ms() < began_ms + MOST_WORK_MS;
-        let (mut is_known, scrapes) = (true, self.scrape(&gauges));
-        let has_settled = tokio::select! {
-            () = steps => true,
-            () = scrapes => { is_known = false; false }
-            () = async { while is_running() { sleep(PAUSE).await; } } => false,
-            () = sleep(TIMEOUT / 2) => false,
-        };
-        self.end_wait(&gauges);
-        let peak_bytes = self.process.watch.peak_bytes.load(Relaxed);
-        let cost = Cost {
-            bytes: if is_known { peak_bytes.saturating_sub(bytes) } else { 0 },
+        let cost_so_far = || Cost {
+            bytes: self.process.watch.peak_bytes.load(Relaxed).saturating_sub(bytes),
             charged_bytes: gauges.peak_charge.load(Relaxed).saturating_sub(charged_bytes),
-            wait_ms: gauges.wait_ms.load(Relaxed),
+            wait_ms: self.longest_wait_ms(&gauges),
+            free_wait_ms: self.free_wait_ms,
             work_ms: self.process.work_ms().saturating_sub(began_ms),
-            has_died: peak_bytes > MEMORY_BYTES || self.process.bytes() == 0,
+            has_died: self.process.bytes() == 0,
             answer: clients[0].answer.lock().clone(),
         };
+        let steps = async {
+            for step in &clients {
+                step.start(&mut tasks);
+                self.settle(&clients, &gauges).await;
+            }
+        };
+        let is_charge_known = tokio::select! {
+            () = steps => true,
+            () = self.scrape(&gauges) => false,
+            () = async { while cost_so_far().deserves_more_time() { sleep(PAUSE).await; } } => true,
+            () = sleep(TIMEOUT / 2) => true,
+        };
+        let mut cost = cost_so_far();
+        // A busy node answers late, so the last charge may be older than the peak.
+        if let Ok(Some(last)) = timeout(TIMEOUT / 2, self.charge()).await {
+            cost.charged_bytes =
+                cost.charged_bytes.max(last.all_bytes.saturating_sub(charged_bytes));
+        }
+        // A turnover takes long, and shows nothing if no call is open.
+        let is_open = gauges.held_bytes.load(Relaxed) > 8 << 10
+            || clients.iter().any(|it| it.have_stopped_reading());
+        if !is_charge_known {
+            cost.bytes = 0;
+        } else if plan.way == Way::Held && is_open && cost.ratio() < 1.0 {
+            let kept = self.uncharged_after_turnover(bytes.saturating_sub(charged_bytes));
+            (cost.bytes, cost.charged_bytes) = (timeout(TIMEOUT, kept).await.unwrap_or(0), 0);
+        }
+        cost.has_died = self.process.bytes() == 0;
         tasks.shutdown().await;
-        (cost, has_settled)
+        cost
     }
 
     /// Follows the charge. It returns only if the metrics are refused, as after a call has required tokens.
@@ -277,27 +305,45 @@ impl Node {
                 gauges.held_bytes.store(charge.held_bytes, Relaxed);
                 refusals = 0;
             }
-            sleep(PAUSE).await;
+            sleep(2 * PAUSE).await;
         }
     }
 
-    async fn turn_over(&self, turnover: Turnover, generation: usize) {
-        if turnover == Turnover::NewValues {
-            return self.fill(0).await;
-        }
+    /// Deletes the store and its history, and writes it again. Returns how much more memory than `before`
+    /// has no charge, if that stays too much after a checkpoint has had the time to let go of the deleted keys.
+    async fn uncharged_after_turnover(&self, before: u64) -> u64 {
         let all = DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), prev_kv: false };
         self.call("/etcdserverpb.KV/DeleteRange", all).await;
-        self.fill(generation).await;
+        self.call(PUT, entry("modest", 1)).await;
+        let revision = status(self.target.address, "revision").await.cast_signed();
+        self.call("/etcdserverpb.KV/Compact", CompactionRequest { revision, ..Default::default() })
+            .await;
+        self.fill().await;
+        let mut bytes = 0;
+        for _ in 0..100 {
+            self.call(PUT, entry("modest", 1)).await;
+            let Some(charge) = self.charge().await else { return 0 };
+            bytes = self.process.bytes().saturating_sub(before + charge.all_bytes);
+            if bytes < FREE_BYTES {
+                return 0;
+            }
+            sleep(2 * PAUSE).await;
+        }
+        bytes
     }
 
     /// Makes small puts until nothing else happens. They are the clock, so a slow node gets more time.
     async fn settle(&self, clients: &[Arc<Clients>], gauges: &Gauges) {
         let (mut quiet_rounds, mut before) = (0, None);
-        while quiet_rounds < QUIET_ROUNDS {
+        loop {
             sleep(PAUSE).await;
+            if quiet_rounds >= QUIET_ROUNDS && !self.process.has_work() {
+                return;
+            }
             gauges.put_since_ms.store(self.process.work_ms(), Relaxed);
             self.call(PUT, entry("modest", 1)).await;
-            self.end_wait(gauges);
+            gauges.wait_ms.store(self.longest_wait_ms(gauges), Relaxed);
+            gauges.put_since_ms.store(0, Relaxed);
             let now = Some((
                 clients.iter().map(|it| it.progress.load(Relaxed)).sum::<usize>(),
                 self.process.watch.peak_bytes.load(Relaxed) / MIB,
@@ -308,20 +354,35 @@ impl Node {
         }
     }
 
-    fn end_wait(&self, gauges: &Gauges) {
-        if let since_ms @ 1.. = gauges.put_since_ms.swap(0, Relaxed) {
-            gauges.wait_ms.fetch_max(self.process.work_ms().saturating_sub(since_ms), Relaxed);
-        }
+    fn longest_wait_ms(&self, gauges: &Gauges) -> u64 {
+        let current_ms = match gauges.put_since_ms.load(Relaxed) {
+            0 => 0,
+            since_ms => self.process.work_ms().saturating_sub(since_ms),
+        };
+        gauges.wait_ms.load(Relaxed).max(current_ms)
     }
 
+    /// Waits until the node has let go of the calls, and compares it with what it was.
     async fn is_as_new(&self) -> bool {
         let (bytes, data_bytes) = self.first_bytes;
-        let is_as_before =
-            |it: Charge| it.data_bytes.abs_diff(data_bytes) < MIB && it.held_bytes < MIB;
-        self.call(PUT, entry("modest", 1)).await
-            && self.charge().await.is_some_and(is_as_before)
-            && self.process.bytes() < bytes + FREE_BYTES
+        while self.call(PUT, entry("modest", 1)).await
+            && let Some(charge) = self.charge().await
+            && charge.data_bytes.abs_diff(data_bytes) < MIB
+        {
+            if charge.held_bytes < MIB {
+                return self.process.bytes() < bytes + FREE_BYTES / 2;
+            }
+            sleep(PAUSE).await;
+        }
+        false
     }
+}
+
+/// A number of the node's status, or 0.
+async fn status(address: SocketAddr, field: &str) -> u64 {
+    let status = get(&address.to_string(), "/v1/status").await.unwrap_or_default();
+    let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
+    status[field].as_u64().unwrap_or(0)
 }
 
 /// The body of a successful answer.
@@ -379,7 +440,7 @@ impl Process {
                 if shared.peak_bytes.fetch_max(anonymous_bytes(id), Relaxed) > MEMORY_BYTES {
                     _ = kill_process(pid, Signal::KILL);
                 }
-                std::thread::sleep(Duration::from_millis(3));
+                std::thread::sleep(Duration::from_millis(6));
             }
         });
         Self { child, watch, watcher: Some(watcher), folder }
@@ -397,6 +458,15 @@ impl Process {
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let ticks: u64 = fields.skip(11).take(2).filter_map(|it| it.parse::<u64>().ok()).sum();
         ticks * 1_000 / rustix::param::clock_ticks_per_second()
+    }
+
+    /// Whether a thread runs, or waits for a processor or the disk: `state` in proc(5).
+    fn has_work(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
+        threads.into_iter().flatten().flatten().any(|thread| {
+            let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            stat.contains(") R ") || stat.contains(") D ")
+        })
     }
 
     fn log(&self) -> String {

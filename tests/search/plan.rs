@@ -1,16 +1,12 @@
 //! Turns a case into a store and the calls to make on it.
 
 use std::fmt;
-use std::sync::LazyLock;
 
 use crate::case::{Case, Choices, Draw, below};
 use crate::grammar::{self, Call, Protocol};
+use crate::sweep::{CALLS, Card, SWEEP, Store, Way};
 use crate::term::{Field, Term};
 
-/// How often the number of calls is doubled. Seeds start at 0.
-pub(crate) const CALLS_DOUBLED: &str = "doubled";
-/// The same for the size of the store.
-pub(crate) const STORE_DOUBLED: &str = "store.doubled";
 /// Every store has the leases from 1 to this number.
 pub(crate) const LEASES: usize = 256;
 
@@ -20,23 +16,19 @@ const VALUE_BYTES: usize = 1_400_000;
 const REQUEST_BYTES: usize = 2_000_000;
 /// Half of the limit, which a list shares with the lists inside it.
 const LIST_LENGTH: usize = 63;
+/// Four fifths of the quota.
 const STORE_BYTES: usize = 64 << 20;
-
-static CALLS: LazyLock<Vec<Call>> = LazyLock::new(grammar::calls);
-
-/// The indexes of the calls. A call with more fields has more to try, so it is there several times.
-static DECK: LazyLock<Vec<usize>> = LazyLock::new(|| {
-    let copies = |call: &Call| match call.rule {
-        rule if rule.contains("success") => 10,
-        rule if ["key", "prefix", "value"].iter().any(|it| rule.contains(it)) => 2,
-        _ => 1,
-    };
-    CALLS.iter().enumerate().flat_map(|(index, call)| vec![index; copies(call)]).collect()
-});
+/// More would take too long to write.
+const STORE_KEYS: usize = 1 << 16;
+const KEYS_PER_FOLDER: usize = 16;
+/// The most calls of a step, and their bytes: enough to fill the node if it keeps them.
+const CALLS_AT_ONCE: usize = 512;
+const SENT_BYTES: usize = 192 << 20;
 
 #[derive(Clone)]
 pub(crate) struct Plan {
-    pub(crate) store: Vec<Family>,
+    pub(crate) store: Store,
+    pub(crate) way: Way,
     pub(crate) steps: Vec<Step>,
     pub(crate) choices: Choices,
 }
@@ -45,12 +37,9 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Family {
     pub(crate) root: &'static str,
-    /// Keeps the families of a store apart.
-    pub(crate) number: usize,
     pub(crate) keys: usize,
     pub(crate) name_bytes: usize,
     pub(crate) value_bytes: usize,
-    pub(crate) keys_per_folder: usize,
 }
 
 /// Many copies of one call. Their clients stay until the case ends.
@@ -63,13 +52,9 @@ pub(crate) struct Step {
     /// How many requests each call has, if it is a stream.
     pub(crate) messages: usize,
     pub(crate) connections: usize,
-    pub(crate) reading: Reading,
-    /// After this many bytes, even the clients that read stop.
+    /// The clients stop reading after this many bytes.
     pub(crate) read_bytes: usize,
     pub(crate) has_session: bool,
-    pub(crate) then: Turnover,
-    /// Whether the turnover also happens if the node says that it holds nothing for the calls.
-    pub(crate) distrusts_node: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,72 +67,52 @@ pub(crate) enum Damage {
     Unfinished,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
-    All,
-    Slowly,
-    Nothing,
-}
-
-/// What another client does to the whole store while the calls are open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turnover {
-    Nothing,
-    NewValues,
-    NewKeys,
-}
-
 impl Plan {
     /// `address` is the only one that a call may name, so that the node dials no stranger.
     pub(crate) fn of(case: &Case, address: &str) -> Self {
         let mut draw = Draw::of(case);
-        let store = draw_store(&mut draw);
-        let mut builder = Builder { draw, store: &store, address };
-        // A prime spreads the seeds over the deck, and still reaches every card.
-        let card = usize::try_from(case.seed % DECK.len() as u64).unwrap_or(0) * 7_919 % DECK.len();
-        let first = builder.draw.choose("a.call", CALLS.len(), |_| DECK[card]);
+        let card = SWEEP[usize::try_from(case.seed % SWEEP.len() as u64).expect("an index")];
+        let store = draw.given("store", &Store::ALL, card.store);
+        let way = draw.given("way", &Way::ALL, card.way);
+        let is_plain = !draw.chance("options", 50);
+        let (families, has_long_lists) = (Family::all_of(store), way != Way::Damaged);
+        let mut builder =
+            Builder { draw, card, store: families, way, is_plain, has_long_lists, address };
+        let first = builder.draw.choose("a.call", CALLS.len(), |_| card.call);
         let mut steps = vec![builder.step("a", CALLS[first])];
-        if builder.draw.chance("b", 10) {
-            let second =
-                builder.draw.choose("b.call", CALLS.len(), |it| DECK[below(it, DECK.len())]);
+        if builder.draw.chance("b", 5) {
+            let second = builder.draw.choose("b.call", CALLS.len(), |it| below(it, CALLS.len()));
             steps.push(builder.step("b", CALLS[second]));
         }
-        let choices = builder.draw.made;
-        Self { store, steps, choices }
+        Self { store, way, steps, choices: builder.draw.made }
     }
 
     /// Cases of one kind probably have the same cause. Damage meets a protocol's decoder, not a call.
     pub(crate) fn kind(&self) -> String {
-        let kind = |Step { call, damage, .. }: &Step| match damage {
+        let kind = |Step { call, damage, request, .. }: &Step| match damage {
             Some(damage) => format!("{:?} {damage:?}", call.protocol),
-            None => format!("{:?} {}", call.protocol, call.name),
+            None => format!("{:?} {}{}", call.protocol, call.name, request.outline()),
         };
-        self.steps.iter().map(kind).collect::<Vec<_>>().join(" + ")
+        let steps: Vec<_> = self.steps.iter().map(kind).collect();
+        format!("{:?} {:?} {}", self.store, self.way, steps.join(" + "))
     }
 }
 
-fn draw_store(draw: &mut Draw) -> Vec<Family> {
-    let doubled = draw.choose(STORE_DOUBLED, 4, |_| 0);
-    let mut room = STORE_BYTES;
-    let family = |number: usize| {
-        let path = |name: &str| format!("store.{number}.{name}");
-        let bytes = room.min(draw.one_of(&path("mebibytes"), &[0_usize, 2, 8]) << (20 + doubled));
-        room -= bytes;
-        let root = draw.one_of(&path("root"), &["key", "lock", "election", "queue", "etcd-lock"]);
-        let name_bytes = draw.size(&path("name"), KEY_BYTES);
-        // Few keys of each store would be long if their values mostly were too.
-        let is_short = draw.chance(&path("short"), 40);
-        let value_bytes = if is_short { 1 } else { draw.size(&path("value"), VALUE_BYTES) };
-        let keys = (bytes / (name_bytes + value_bytes + 200)).min(1_024 << doubled);
-        let keys_per_folder = draw.size(&path("folder"), LEASES);
-        Family { root, number, keys, name_bytes, value_bytes, keys_per_folder }
-    };
-    (0..3).map(family).filter(|it| it.keys > 0).collect()
-}
-
 impl Family {
+    /// A store has equal shares of ordinary keys, and of each kind that the node knows by its name.
+    pub(crate) fn all_of(store: Store) -> Vec<Self> {
+        let roots = ["data", "election", "etcd-lock", "lock", "queue"];
+        let (keys, name_bytes, value_bytes) = match store {
+            Store::Small => (roots.len(), 1, VALUE_BYTES),
+            Store::LongKeys => (STORE_BYTES / KEY_BYTES, KEY_BYTES, 1),
+            Store::LargeValues => (STORE_BYTES / VALUE_BYTES, 1, VALUE_BYTES),
+            Store::ManyKeys => (STORE_KEYS, 1, 1),
+        };
+        roots.map(|root| Self { root, keys: keys / roots.len(), name_bytes, value_bytes }).into()
+    }
+
     pub(crate) fn prefix(&self) -> String {
-        format!("{}/{}-", self.root, self.number)
+        format!("{}/", self.root)
     }
 
     pub(crate) fn key(&self, index: usize) -> Vec<u8> {
@@ -156,18 +121,24 @@ impl Family {
             "etcd-lock" => format!("{:x}", self.lease(index)),
             _ => format!("{index:019}"),
         };
-        let (folder, name) = (index / self.keys_per_folder, "n".repeat(self.name_bytes));
+        let (folder, name) = (index / KEYS_PER_FOLDER, "n".repeat(self.name_bytes));
         format!("{}{folder:07}{name}/{place}", self.prefix()).into_bytes()
     }
 
     pub(crate) fn lease(&self, index: usize) -> usize {
-        if matches!(self.root, "key" | "queue") { 0 } else { 1 + index % LEASES }
+        if matches!(self.root, "data" | "new" | "queue") { 0 } else { 1 + index % LEASES }
     }
 }
 
 struct Builder<'a> {
     draw: Draw<'a>,
-    store: &'a [Family],
+    card: Card,
+    store: Vec<Family>,
+    way: Way,
+    /// Half of the cases have every common field and no rare one, since many rare ones make a call do less.
+    is_plain: bool,
+    /// Whether a list in the current part may be long. Nodes refuse a request in which all are.
+    has_long_lists: bool,
     address: &'a str,
 }
 
@@ -175,61 +146,105 @@ impl Builder<'_> {
     fn step(&mut self, path: &str, call: Call) -> Step {
         use Damage::{DeepNesting, LongList, LongText, Unfinished, UnknownField};
         let at = |name: &str| format!("{path}.{name}");
-        let mut request = self.map(path, call.rule);
         // A damaged address could become a host name, which the node would look up.
         let has_address = call.rule.contains("address") || call.rule.contains("url");
         let damages = [LongText, LongText, LongList, DeepNesting, UnknownField, Unfinished];
-        let damage = (!has_address && self.draw.chance(&at("damage"), 20))
-            .then(|| self.draw.one_of(&at("damage.kind"), &damages));
+        let damage = (!has_address && self.way == Way::Damaged)
+            .then(|| self.in_turn(&at("damage.kind"), &damages));
+        let mut request = self.map(path, call.rule);
         if let Some(damage) = damage.filter(|it| *it != Unfinished) {
             self.damage(&at("damage"), &mut request, damage);
         }
-        let (bytes, terms) = (request.bytes().max(1), request.sum(|_| 1));
-        let doubled = self.draw.choose(CALLS_DOUBLED, 6, |_| 0);
-        let most = ((6 << 20) / bytes).min(100_000 / terms).max(1);
+        let most = (SENT_BYTES / request.bytes().max(1)).max(1);
         let is_stream = call.rule.ends_with('*');
-        let messages = if is_stream { self.draw.size(&at("messages"), 512).min(most) } else { 1 };
-        let most = (most / messages).min(64).min(4_096 / messages);
-        let count = most.div_ceil(self.draw.one_of(&at("calls"), &[64, 8, 1, 1, 1])) << doubled;
-        let readings = [Reading::All, Reading::Slowly, Reading::Nothing];
-        let turnovers = [Turnover::Nothing, Turnover::NewValues, Turnover::NewKeys];
+        let messages = if is_stream { self.draw.size(&at("messages"), 512, 50) } else { 1 };
+        let messages = messages.min(REQUEST_BYTES / request.bytes().max(1)).max(1);
+        let (most, read_bytes) = match self.way {
+            Way::Held => (2, 1 << 20),
+            Way::Short | Way::Long | Way::Damaged => (
+                (most / messages).clamp(1, CALLS_AT_ONCE),
+                self.draw.one_of(&at("reads"), &[0, 0, 8 << 20]),
+            ),
+        };
+        let count = self.draw.size(&at("calls"), most, 100);
         Step {
             call,
             request,
             damage,
             count,
             messages,
-            connections: (self.draw.size(&at("connections"), 16) << (doubled / 2)).min(count),
-            reading: self.draw.one_of(&at("reading"), &readings),
-            read_bytes: (8 << 20) << doubled,
+            connections: self.draw.size(&at("connections"), 32, 70).min(count),
+            read_bytes,
             has_session: call.name.contains("Retry") || self.draw.chance(&at("session"), 15),
-            then: self.draw.one_of(&at("then"), &turnovers),
-            distrusts_node: self.draw.chance(&at("then.anyway"), 15),
+        }
+    }
+
+    /// The length of a key, a value or a name.
+    fn length(&mut self, path: &str, most: usize) -> usize {
+        self.draw.size(path, most, if self.way == Way::Long { 80 } else { 0 })
+    }
+
+    /// The copies of a card take the alternatives in turn, as long as there are copies enough.
+    fn in_turn<T: Copy>(&mut self, path: &str, all: &[T]) -> T {
+        let (Card { copy, copies, .. }, count) = (self.card, all.len());
+        if copies < count {
+            return self.draw.one_of(path, all);
+        }
+        (self.card.copy, self.card.copies) = (copy / count, copies / count);
+        all[self.draw.choose(path, count, |_| copy % count)]
+    }
+
+    /// A part whose lists have one element each.
+    fn short_term(&mut self, path: &str, kind: &str) -> Term {
+        let had_long_lists = std::mem::replace(&mut self.has_long_lists, false);
+        let term = self.term(path, kind);
+        self.has_long_lists = had_long_lists;
+        term
+    }
+
+    /// How often a field is there, in percent.
+    fn frequency(&self, path: &str, word: &str) -> usize {
+        match word.chars().last() {
+            _ if self.way == Way::Damaged => 90,
+            Some('?') if !self.is_plain || path.contains(".each") => 50,
+            Some('?') if !word.contains('[') => 100,
+            _ if self.is_plain => 0,
+            Some('!' | ']') => 40,
+            _ => 20,
         }
     }
 
     fn map(&mut self, path: &str, rule: &str) -> Term {
         let (mut fields, mut tag) = (Vec::new(), 1);
-        for word in rule.split_whitespace().filter(|it| *it != "*") {
+        let words = rule.split_whitespace().filter(|it| *it != "*");
+        let lists: Vec<_> =
+            words.clone().filter(|it| it.contains('[') && !it.ends_with('~')).collect();
+        let long_list = (self.has_long_lists && !lists.is_empty())
+            .then(|| self.in_turn(&format!("{path}.long"), &lists));
+        for word in words {
             let forms: Vec<_> =
                 word.trim_end_matches(['?', '~', '!']).split('|').zip(tag..).collect();
             tag += forms.len() as u64;
             let path = format!("{path}.{}", forms[0].0.split(['=', '@']).next().unwrap_or(word));
-            let percent = match word.chars().last() {
-                Some('?') => 50,
-                Some('!') => 25,
-                Some('~') => 10,
-                _ => 100,
-            };
-            if percent < 100 && !self.draw.chance(&path, percent) {
+            let is_optional = word.ends_with(['?', '~', '!', ']']) && long_list != Some(word);
+            if is_optional && !self.draw.chance(&path, self.frequency(&path, word)) {
                 continue;
             }
-            let (form, tag) = self.draw.one_of(&format!("{path}.form"), &forms);
+            let is_long = self.has_long_lists && long_list.is_none_or(|it| it == word);
+            let at = format!("{path}.form");
+            let (form, tag) =
+                if is_long { self.in_turn(&at, &forms) } else { self.draw.one_of(&at, &forms) };
             let (name, kind) = form.split_once('=').unwrap_or((form, form));
             let (name, tag) = name.split_once('@').map_or((name, tag), |(name, tag)| {
                 (name, tag.parse().expect("a number follows `@`"))
             });
-            let term = if word.ends_with('!') { Term::True } else { self.term(&path, kind) };
+            let term = if word.ends_with('!') {
+                Term::True
+            } else if is_long {
+                self.term(&path, kind)
+            } else {
+                self.short_term(&path, kind)
+            };
             fields.push(Field { name: name.to_owned(), tag, term });
         }
         Term::Map(fields)
@@ -243,17 +258,16 @@ impl Builder<'_> {
         }
         match kind {
             "key" => self.key(path),
-            "prefix" => {
-                let prefixes = self.store.iter().map(Family::prefix);
-                let prefixes: Vec<_> = [String::new()].into_iter().chain(prefixes).collect();
-                Term::Bytes(self.draw.one_of(&at("of"), &prefixes).into())
+            "prefix" if self.draw.chance(&at("narrow"), 25) => {
+                Term::Bytes(self.draw.one_of(&at("of"), &self.store).prefix().into())
             }
+            "prefix" => Term::Bytes(Vec::new()),
             "end" => Term::Bytes(vec![0]),
-            "value" => Term::Bytes(vec![b'v'; self.draw.size(&at("bytes"), VALUE_BYTES)]),
+            "value" => Term::Bytes(vec![b'v'; self.length(&at("bytes"), VALUE_BYTES)]),
             "hash" => Term::Bytes(vec![b'h'; 32]),
-            "name" => Term::Name(self.draw.size(&at("bytes"), 240)),
+            "name" => Term::Name(self.length(&at("bytes"), 240)),
             "lease" => Term::Counter(self.draw.one_of(&at("of"), &[1, LEASES, LEASES])),
-            "limit" => number(self.draw.size(&at("is"), 10_000)),
+            "limit" => number(self.draw.size(&at("is"), 10_000, 80)),
             "revision" => number(self.draw.one_of(&at("is"), &[1, 2, 3, 20, 1 << 40])),
             "time" => number(self.draw.one_of(&at("is"), &[1_000, 600_000])),
             "number" => number(self.draw.one_of(&at("is"), &[0, 1, 2, 1 << 40, usize::MAX])),
@@ -276,23 +290,28 @@ impl Builder<'_> {
     /// Keys of the store, or new ones. Either one key, or another one in each turn.
     fn key(&mut self, path: &str) -> Term {
         let at = |name: &str| format!("{path}.{name}");
-        let family = if !self.store.is_empty() && self.draw.chance(&at("stored"), 60) {
-            self.draw.one_of(&at("of"), self.store)
+        let family = if self.draw.chance(&at("new"), if self.way == Way::Long { 60 } else { 15 }) {
+            let name_bytes = self.length(&at("bytes"), KEY_BYTES);
+            Family { root: "new", keys: 1 << 20, name_bytes, value_bytes: 0 }
+        } else if self.draw.chance(&at("later"), 25) {
+            self.draw.one_of(&at("of"), &self.store)
         } else {
-            let name_bytes = self.draw.one_of(&at("bytes"), &[1, 1, 1_000, KEY_BYTES]);
-            let keys = 1 << 20;
-            Family { root: "key", number: 9, keys, name_bytes, value_bytes: 0, keys_per_folder: 1 }
+            // A range from here has the whole store.
+            self.store[0]
         };
         Term::Key(family, if self.draw.chance(&at("varies"), 40) { family.keys } else { 1 })
     }
 
     /// As many equal elements as fit in a request, sometimes after one other element.
     fn list(&mut self, path: &str, kind: &str) -> Term {
-        let first = format!("{path}.first");
-        let first = self.draw.chance(&first, 30).then(|| (1, self.term(&first, kind)));
         let each = self.term(&format!("{path}.each"), kind);
+        if !self.has_long_lists {
+            return Term::List(vec![(1, each)]);
+        }
+        let first = format!("{path}.first");
+        let first = self.draw.chance(&first, 25).then(|| (1, self.short_term(&first, kind)));
         let fitting = (REQUEST_BYTES / each.bytes().max(1)).min(32_768 / each.sum(|_| 1)).max(1);
-        let count = self.draw.size(&format!("{path}.count"), LIST_LENGTH).min(fitting);
+        let count = self.draw.size(&format!("{path}.count"), LIST_LENGTH, 90).min(fitting);
         Term::List(first.into_iter().chain([(count, each)]).collect())
     }
 
@@ -300,11 +319,7 @@ impl Builder<'_> {
     fn damage(&mut self, path: &str, term: &mut Term, damage: Damage) {
         let at = |name: &str| format!("{path}.{name}");
         let fields = match term {
-            Term::List(runs) => {
-                runs.truncate(1);
-                runs[0].0 = 1;
-                return self.damage(path, &mut runs[0].1, damage);
-            }
+            Term::List(runs) => return self.damage(path, &mut runs[0].1, damage),
             Term::Map(fields) => fields,
             _ => return,
         };
@@ -320,9 +335,9 @@ impl Builder<'_> {
         field.term = match damage {
             Damage::LongList => {
                 let each = self.draw.one_of(&at("each"), &[Term::Map(Vec::new()), Term::Number(0)]);
-                Term::List(vec![(self.draw.size(&at("count"), 1 << 17), each)])
+                Term::List(vec![(self.draw.size(&at("count"), 1 << 17, 80), each)])
             }
-            Damage::DeepNesting => (0..self.draw.size(&at("depth"), 200))
+            Damage::DeepNesting => (0..self.draw.size(&at("depth"), 200, 50))
                 .fold(Term::True, |term, _| {
                     Term::Map(vec![Field { name: field.name.clone(), tag: field.tag, term }])
                 }),
@@ -330,17 +345,22 @@ impl Builder<'_> {
         };
     }
 
-    /// A run of one character of each class that an encoder may treat apart.
+    /// Characters of each class that an encoder may treat apart, or of one class.
     fn text(&mut self, path: &str) -> String {
         let letters = ["a", "7", "\"", "\u{1}", "\u{7f}", "\u{80}"];
-        let letter = self.draw.one_of(&format!("{path}.letter"), &letters);
-        letter.repeat(self.draw.size(&format!("{path}.bytes"), REQUEST_BYTES / 2))
+        let unit = if self.draw.chance(&format!("{path}.mixed"), 50) {
+            letters.concat()
+        } else {
+            self.draw.one_of(&format!("{path}.letter"), &letters).to_owned()
+        };
+        let encoded_bytes = serde_json::Value::from(unit.as_str()).to_string().len() - 2;
+        unit.repeat(self.draw.size(&format!("{path}.bytes"), REQUEST_BYTES / encoded_bytes, 90))
     }
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.store.iter().try_for_each(|family| writeln!(f, "  stored: {family:?}"))?;
+        writeln!(f, "  store: {:?}, way: {:?}", self.store, self.way)?;
         for step in &self.steps {
             let Step { call: Call { protocol, name, .. }, count, messages, connections, .. } = step;
             writeln!(
@@ -348,11 +368,11 @@ impl fmt::Display for Plan {
                 "  {count} calls of {protocol:?} {name}, each {messages} × {}",
                 step.request
             )?;
-            let Step { reading, damage, has_session, then, .. } = step;
+            let Step { read_bytes, damage, has_session, .. } = step;
             writeln!(
                 f,
-                "    connections: {connections}, reading: {reading:?}, damage: {damage:?}, \
-                 session: {has_session}, then the store gets: {then:?}"
+                "    connections: {connections}, bytes read: {read_bytes}, damage: {damage:?}, \
+                 session: {has_session}"
             )?;
         }
         Ok(())
@@ -369,7 +389,7 @@ impl Step {
 fn a_case_is_repeated_from_its_text() {
     let mut random = quorate_protocol::random::Random::new(0);
     let plan = |case: &Case| Plan::of(case, "127.0.0.1:1");
-    for seed in 0..DECK.len() as u64 {
+    for seed in (0..SWEEP.len() as u64).step_by(10) {
         let case = Case::of(seed);
         let case = case.changed(&plan(&case).choices, &mut random);
         let repeated: Case = case.to_string().parse().unwrap();

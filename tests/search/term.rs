@@ -59,6 +59,17 @@ impl Term {
         })
     }
 
+    /// What the lists within this term repeat, by the name of an element's first field.
+    pub(crate) fn outline(&self) -> String {
+        match self {
+            Self::Map(fields) => fields.iter().map(|it| it.term.outline()).collect(),
+            Self::List(runs) if let Some((_, each @ Self::Map(fields))) = runs.last() => {
+                format!("[{}{}]", fields.first().map_or("", |it| &it.name), each.outline())
+            }
+            _ => String::new(),
+        }
+    }
+
     /// What a term that varies is in this turn.
     fn at(&self, turn: usize) -> Self {
         match self {
