@@ -104,3 +104,21 @@ async fn neither_resolve_nor_bye_overtakes_a_write_that_waits() {
     assert_matches!(resolved, Success::Resolved(it) if matches!(*it, Resolved::Executed(Ok(_))));
     socket.reply(LISTS + 3).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_read_that_waits_for_room_is_answered_in_the_end() {
+    let (cluster, _client) = small_node().await;
+    let (mut socket, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
+    hold_log(&cluster, 1);
+    send_listings(&mut socket, 1..=LISTS, "long/").await;
+    let read = Op::Range(Range::of(KeyRange::prefix("long/")));
+    let reads = LISTS + 1..=2 * LISTS;
+    socket.send(&Vec::from_iter(reads.clone().map(|id| (id, read.clone())))).await;
+    barrier(&mut socket, 2 * LISTS + 1).await;
+    cluster.disk(1).release();
+    assert_executed_in_order(&mut socket, 1..=LISTS).await;
+    for id in reads {
+        let page = decode_success(&read, &socket.reply(id).await.unwrap()).unwrap();
+        assert_matches!(page, Success::Range { entries, .. } if !entries.is_empty());
+    }
+}

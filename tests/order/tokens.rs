@@ -1,5 +1,7 @@
 //! A call is judged by the newest tokens, also at a node that has not applied them yet.
 
+use std::time::Duration;
+
 use quorate_client::{Client, Grant, KeyRange, Role};
 use quorate_harness::Cluster;
 use quorate_protocol::wire::client::{Admin, Mode, Op, Range};
@@ -47,6 +49,26 @@ async fn a_follower_catches_up_before_it_refuses_a_new_token_or_serves_a_revoked
     let get = async move { connected.get(KEY).await };
     calls.start("a get with a revoked token", "Unauthenticated", get);
     three.barrier(*follower).await;
+    calls.assert_silent("the tokens were applied").await;
+    cluster.disk(*follower).release();
+    calls.assert_answered().await;
+}
+
+/// Without its token, the write would be refused when it is applied.
+#[tokio::test]
+async fn a_follower_that_has_not_applied_the_first_token_forwards_no_write_without_it() {
+    let three = Three::start().await;
+    let Three { cluster, leader, follower, .. } = &three;
+    hold_applying(cluster, *follower);
+    let root = require_tokens(cluster, *leader).await;
+    let token = root.create_token("new", Grant::of(Role::Admin), None).await.unwrap();
+    cluster.disk(*follower).await_held_call().await;
+    let mut calls = Pending::default();
+    calls.puts_by_http(
+        &http_at(cluster, *follower).with("Authorization", &format!("Bearer {token}")),
+    );
+    // The follower tries for a second to catch up, and then goes on in doubt.
+    tokio::time::sleep(Duration::from_millis(1_200)).await;
     calls.assert_silent("the tokens were applied").await;
     cluster.disk(*follower).release();
     calls.assert_answered().await;

@@ -6,7 +6,8 @@ use std::assert_matches;
 
 use quorate_actors::node_status::level_exchange::{HEADER, LEVEL};
 use quorate_actors::peer_actor::handshake::{nonce, prove};
-use quorate_core::wire::forward::FORWARD_PATH;
+use quorate_client::Safety;
+use quorate_core::wire::forward::{Encoder, FORWARD_PATH, Request};
 use quorate_core::wire::peer::{
     Handshake, PICTURE_PATH, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, Refused, RefusedWhy,
     SNAPSHOT_PATH, decode_handshake, encode_handshake,
@@ -184,4 +185,28 @@ async fn a_peer_that_learns_of_another_store_after_its_handshake_is_disconnected
         let answer = timeout(TIMEOUT, guest.next()).await.unwrap();
         assert_eq!(matches!(answer, Some(Ok(Message::Pong(_)))), stays, "{answer:?}");
     }
+}
+
+#[tokio::test]
+async fn a_removed_member_can_forward_nothing_on_a_connection_that_it_already_has() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let [peer, clients] = <[String; 2]>::try_from(free_addresses(2)).unwrap();
+    client.add_member(NodeId(9), &peer, clients).await.unwrap();
+    let lane = dial(&cluster, FORWARD_PATH, Some(LEVEL)).await;
+    let mut lane = shake_hands(lane, hello(&cluster, 1, 9, &peer)).await.unwrap();
+    let mut encoder = Encoder::default();
+    let mut is_answered = async || {
+        let request = encoder.requests(&[(1, Request::Status)]).remove(0);
+        drop(lane.send(Message::Binary(request)).await);
+        loop {
+            match timeout(TIMEOUT, lane.next()).await.unwrap() {
+                Some(Ok(Message::Ping(_))) => {}
+                other => return matches!(other, Some(Ok(Message::Binary(_)))),
+            }
+        }
+    };
+    assert!(is_answered().await);
+    client.remove_member(NodeId(9), Safety::Forced).await.unwrap();
+    wait_for("the connection's end", TIMEOUT, async || (!is_answered().await).then_some(())).await;
 }

@@ -98,6 +98,10 @@ fn a_permission_covers_one_key_a_range_or_all_keys_from_one() {
             };
             assert_eq!(may(Need::ReadKey), covered.map(|it| it && reads));
             assert_eq!(may(Need::WriteKey), covered.map(|it| it && writes));
+            // Reports leave out the keys that their caller may not read.
+            let rights = access.rights(TokenId::new(3).unwrap()).unwrap();
+            let shown = ["a", "b", "b1", "c"].map(|key| rights.may_read(key.as_bytes()));
+            assert_eq!(shown, may(Need::ReadKey));
         }
     }
 }
