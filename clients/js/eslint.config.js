@@ -18,4 +18,6 @@ export default [
       "prefer-const": "error",
     },
   },
+  // It is one table, with a row for each step of the shared scenarios.
+  { files: ["test/steps.js"], rules: { "max-lines": "off" } },
 ];

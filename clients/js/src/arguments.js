@@ -1,7 +1,6 @@
 // Checks and converts the arguments of the client's methods.
 
 import { CALL_OPTIONS } from "./caller.js";
-import { isBytes } from "./encode.js";
 import { checkOptions } from "./errors.js";
 import { Txn } from "./txn.js";
 import { Entry, asBytes } from "./wire.js";
@@ -16,21 +15,6 @@ import { Entry, asBytes } from "./wire.js";
 export function prefixOf(options, ...others) {
   checkOptions(options, ["prefix", ...CALL_OPTIONS, ...others]);
   return { prefix: asBytes(options.prefix) };
-}
-
-/**
- * The name of a lock, an election or a queue. Bytes, such as `entry.key`, mean the same as their
- * text, and so does a number.
- * @param {unknown} name
- */
-export function nameOf(name) {
-  if (["string", "number", "bigint"].includes(typeof name)) return String(name);
-  if (!isBytes(name)) throw new TypeError(`a name must be text, not ${typeof name}`);
-  try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(name);
-  } catch {
-    throw new TypeError("a name must be text, but these bytes are not UTF-8");
-  }
 }
 
 /**

@@ -8,7 +8,9 @@ import { Lost } from "./errors.js";
  */
 
 /** Operations that only read, or give up what this client holds. */
-const HARMLESS = ["get", "range", "lease_revoke", "lease_end_when_empty", "bye"];
+const HARMLESS = [
+  "get", "range", "lease_revoke", "lease_end_when_empty", "queue_give_back", "bye",
+];
 
 /** One run of a function under a lock, with all the work that it has started. */
 export class Block {
@@ -57,15 +59,6 @@ export class Blocks {
   inside(block, work) {
     const outer = this.#storage.getStore()?.filter(({ isOver }) => !isOver) ?? [];
     return this.#storage.run([...outer, block], work);
-  }
-
-  /**
-   * Runs the client's own work, which no lock protects.
-   * @template T
-   * @param {() => T} work
-   */
-  outside(work) {
-    return this.#storage.run([], work);
   }
 
   /** Throws `Lost` if the calling code has lost a lock. */

@@ -16,10 +16,15 @@ const READS = new Set([
   "leases",
   "members",
   "ping",
+  "queue_items",
+  "queues",
   "range",
   "resolve",
   "status",
   "tokens",
+  "ttl",
+  "unwatch",
+  "wait",
 ]);
 /** Sessions keep no record of these, so `resolve` would wrongly report them as not executed. */
 export const OPERATOR_COMMANDS = new Set([
@@ -56,6 +61,8 @@ export class Call {
   /** @type {(() => Error | undefined) | undefined} Why this write may no longer be sent. */
   guard;
   stopListening = ignore;
+  /** @type {(ok: Arguments) => void} Runs before the next reply is handled. */
+  onResult = ignore;
   /** @type {PromiseWithResolvers<Arguments>} */
   #outcome = Promise.withResolvers();
 
@@ -83,6 +90,7 @@ export class Call {
   succeed(ok) {
     this.#finish();
     this.#outcome.resolve(ok);
+    this.onResult(ok);
   }
 
   /** @param {unknown} error */

@@ -4,6 +4,7 @@ import { OPERATOR_COMMANDS } from "./call.js";
 import { NotExecuted, Unknown, closedError, errorFrom } from "./errors.js";
 import { Outbox } from "./outbox.js";
 import { Outcomes } from "./outcomes.js";
+import { Waits } from "./waits.js";
 
 /**
  * @import { Call } from "./call.js"
@@ -27,6 +28,8 @@ export class Calls extends Outbox {
   /** @type {number | null} Null until the cluster has made the session; 0 if sessionless. */
   session;
   outcomes = new Outcomes();
+  /** @type {Waits} */
+  waits = new Waits(this);
   /** Without a session: a call that needs the leader has failed, and none has succeeded since. */
   missesLeader = false;
   /** The highest id of a write that this connection may expect again, but will never get. */

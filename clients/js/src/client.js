@@ -1,20 +1,20 @@
 // The client: a store with lists, watches, leases, locks, elections and queues.
 
-import { deferErrors, nameOf, prefixOf } from "./arguments.js";
+import { deferErrors, prefixOf } from "./arguments.js";
 import { CALL_OPTIONS, openSession } from "./caller.js";
 import { closeWhenDropped } from "./dropped.js";
 import { Election } from "./election.js";
 import { checkNumbers, checkOptions, closedError } from "./errors.js";
 import { Lease, leasesOf } from "./lease.js";
 import { RangeReader, sessionOf } from "./list.js";
-import { Contender, hold, watchForLoss } from "./lock.js";
+import { Contender, hold } from "./lock.js";
 import { warnOfLoss, warnerOf } from "./loss.js";
 import { payment } from "./payment.js";
 import { addDisposeFallback } from "./platform.js";
-import { Queue } from "./queue.js";
+import { Queue, endClaims } from "./queue.js";
 import { Registration } from "./registration.js";
 import { Renewals, renewalsOf } from "./renewals.js";
-import { resultOf, withForm } from "./results.js";
+import { transact } from "./results.js";
 import { Store } from "./store.js";
 import { stream, withStart } from "./stream.js";
 import { checkCount, refuseExtraArguments } from "./strict.js";
@@ -23,7 +23,7 @@ import { Txn, isTxn, optionsWithoutTxn } from "./txn.js";
 import { View } from "./view.js";
 import { Watch } from "./watch.js";
 import { WatchPool } from "./watch-pool.js";
-import { keysOf, rangeOf } from "./wire.js";
+import { keysOf, nameOf, rangeOf } from "./wire.js";
 
 /**
  * @import { Listing } from "./list.js"
@@ -63,7 +63,7 @@ export class Client extends Store {
     this.#security = opened.security;
     this.#isSessionless = opened.sessionless;
     const { route, session, dialNode, log, warn } = opened;
-    this.#watches = new WatchPool(route, session, dialNode, this.#closed.signal, log);
+    this.#watches = new WatchPool(route, session, dialNode, this.#closed.signal, { log, warn });
     renewalsOf.set(this, new Renewals(opened.openSecond));
     warnerOf.set(this, warn);
     sessionOf.set(this, session);
@@ -93,7 +93,7 @@ export class Client extends Store {
   async #close() {
     const releaseAll = () => Promise.all([...leasesOf(this)].map((it) => it.releaseAfterWork()));
     this.#closed.abort(closedError());
-    await releaseAll();
+    await Promise.all([releaseAll(), endClaims(this)]);
     await super.close();
     // Stops the timers of leases that were granted in the meantime.
     await releaseAll();
@@ -134,11 +134,7 @@ export class Client extends Store {
     }
     const request = payment(key, amount, txnOrOptions);
     const form = txnOrOptions.hasOtherwise ? "spend otherwise" : "spend";
-    try {
-      return resultOf(await this.call("transaction", request, options), form);
-    } catch (error) {
-      throw withForm(error, form);
-    }
+    return transact(this, request, form, options);
   }
 
   /**
@@ -258,7 +254,7 @@ export class Client extends Store {
     checkOptions(options, [...CALL_OPTIONS, "wait", "ttl", "holder"]);
     if (typeof work !== "function") throw new TypeError("`work` must be a function");
     const contender = new Contender(this, this.#session, "lock", nameOf(name), options);
-    return hold(watchForLoss(await contender.acquire(options.signal, this.#closed.signal)), work);
+    return hold(await contender.acquire(options.signal, this.#closed.signal), work);
   }
 
   /**
@@ -285,7 +281,7 @@ export class Client extends Store {
    * @returns {Queue}
    */
   queue(name, options = {}) {
-    return new Queue(this, nameOf(name), options, this.#closed.signal);
+    return new Queue(this, this.#session.waits, nameOf(name), options, this.#closed.signal);
   }
 
   /**

@@ -2,7 +2,7 @@
 
 import { checkOptions } from "./errors.js";
 import { placesIn } from "./line.js";
-import { hold, watchForLoss } from "./lock.js";
+import { hold } from "./lock.js";
 import { stream } from "./stream.js";
 import { refuseExtraArguments } from "./strict.js";
 import { asBytes } from "./wire.js";
@@ -40,7 +40,7 @@ export class Election {
    */
   async campaign(value, options = {}) {
     checkOptions(options, ["wait", "signal", "deadline"]);
-    return watchForLoss(await this.#acquire({ ...options, holder: asBytes(value) }));
+    return this.#acquire({ ...options, holder: asBytes(value) });
   }
 
   /**

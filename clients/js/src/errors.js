@@ -7,8 +7,9 @@
  * @property {{id: number, address: string}} [leader]
  * @property {number} [revision]
  */
-/** @typedef {"increment" | "spend" | "spend otherwise" | "transaction" | "lock"} Form */
+/** @typedef {"spend" | "spend otherwise" | "transaction" | "lock"} Form */
 
+const OUT_OF_SPACE = "out of space: ";
 const TEMPORARY_CODES = [
   "no_leader",
   "not_leader",
@@ -65,6 +66,9 @@ export class Compacted extends NotExecuted {
   }
 }
 
+/** The claim that a request names has ended. Items report this as `Lost`. */
+export class ClaimGone extends NotExecuted {}
+
 /** A write was sent, and was executed once or not at all. `Client.resolve` finds out which. */
 export class Unknown extends QuorateError {
   /**
@@ -93,7 +97,7 @@ export class SetupError extends Error {}
  * @param {string} [message]
  */
 export function outcome(code, message = "") {
-  if (code === "overloaded" && message.startsWith("out of space: ")) return "not executed";
+  if (code === "overloaded" && message.startsWith(OUT_OF_SPACE)) return "not executed";
   if (["not_leader", "no_leader", "overloaded"].includes(code)) return "again";
   if (["unknown_outcome", "timeout"].includes(code)) return "again in doubt";
   if (code === "session_expired") return "expired";
@@ -104,6 +108,7 @@ export function outcome(code, message = "") {
 /** @param {Failure} failure */
 export function errorFrom({ code, message, revision }) {
   if (code === "compacted" && revision !== undefined) return new Compacted(message, revision);
+  if (code === "not_found" && revision !== undefined) return new ClaimGone(code, message);
   return new NotExecuted(code, message);
 }
 
@@ -130,6 +135,11 @@ export function withoutDoubt(error, client, consequence) {
  */
 export function hasCode(error, ...codes) {
   return error instanceof NotExecuted && codes.includes(error.code);
+}
+
+/** @param {unknown} error */
+export function isOutOfSpace(error) {
+  return error instanceof NotExecuted && error.message.startsWith(`overloaded: ${OUT_OF_SPACE}`);
 }
 
 /**

@@ -101,10 +101,11 @@ export class Exchange {
     const limitMs = Math.min(CHECK_MS, this.#resendAt - performance.now());
     const replies = await this.#socket.replies(limitMs);
     if (replies.length > 0) this.#monitor.onReplies();
-    for (const [id, { ok, error }] of replies) {
+    for (const [id, result] of replies) {
       const call = this.#calls.find(id);
-      if (call && error) this.#receiveFailure(call, error);
-      else if (call && ok) this.#receiveResult(call, ok);
+      if (!call) this.#calls.waits.onNotice(id, result);
+      else if (result.error) this.#receiveFailure(call, result.error);
+      else if (result.ok) this.#receiveResult(call, result.ok);
     }
   }
 

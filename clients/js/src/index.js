@@ -20,7 +20,9 @@ export { Entry } from "./wire.js";
 /** @typedef {import("./store.js").Consistency} Consistency */
 /** @typedef {import("./wire.js").Data} Data */
 /** @typedef {import("./txn.js").DeletedKeys} DeletedKeys */
+/** @typedef {import("./queue.js").ItemState} ItemState */
 /** @typedef {import("./wire.js").Keys} Keys */
+/** @typedef {import("./queue.js").ListedItem} ListedItem */
 /** @typedef {import("./list.js").Listing} Listing */
 /** @typedef {import("./lock.js").LockOptions} LockOptions */
 /** @typedef {import("./store.js").Options} Options */

@@ -25,6 +25,7 @@ export const RELEASE_WAIT_MS = 5000;
 const CLOCK_MS = 500;
 /** The pause before a failed request is made again. */
 export const RETRY_MS = 100;
+const RELEASED = Promise.resolve();
 
 /** @type {WeakSet<Lease>} Leases that had no keys left when they were released in good time. */
 export const foundEmpty = new WeakSet();
@@ -48,7 +49,13 @@ export function leasesOf(client) {
  * when the last successful renewal was sent. Code that blocks the event loop that long loses it.
  */
 export class Lease {
-  #lost = new AbortController();
+  /** @type {AbortController | undefined} Made on first use: most items never need it. */
+  #lost;
+  #hasStopped = false;
+  /** @type {ReturnType<typeof setTimeout> | undefined} Starts the renewals. */
+  #timer;
+  /** @type {Promise<void> | undefined} Ends with the renewals. */
+  renewing;
   /** @type {Stopwatch | undefined} */
   #sinceRenewal;
   /** @type {Promise<void> | undefined} */
@@ -57,6 +64,8 @@ export class Lease {
   #awaitingWork;
   #renewals;
   #number = 0;
+  /** Its number was handed out, so any key may be on it. */
+  #isShared = false;
 
   /**
    * @param {Client} client
@@ -77,13 +86,7 @@ export class Lease {
     checkOptions(options, CALL_OPTIONS);
     const { deadline = this.client.deadline, signal } = options;
     await this.#grant(options);
-    const sinceGrant = new Stopwatch();
-    const timeLeft = () => {
-      const leftMs = deadline - sinceGrant.elapsedMs;
-      if (leftMs > 0) return leftMs;
-      const message = `the cluster answers too slowly to keep a lease of ${this.ttl} ms`;
-      throw new NotExecuted("timeout", message);
-    };
+    const timeLeft = this.#countDown(deadline);
     try {
       while (!(await this.#confirm(timeLeft, signal))) {
         await this.#grant({ deadline: timeLeft(), signal });
@@ -93,25 +96,59 @@ export class Lease {
       this.#revoke(this.number);
       throw error;
     }
-    this.renewing = this.#keepAlive();
-    leasesOf(this.client).add(this);
-    return this;
+    return this.#start();
+  }
+
+  /**
+   * Takes over the lease that the cluster has granted with a claim. `Queue.take` calls this.
+   * @param {Lease} lease one that has not begun
+   * @param {number} number
+   * @param {Stopwatch} sinceSent started before the claim was sent
+   * @param {Options} options
+   * @returns {Lease | Promise<Lease>} a promise only after a slow claim, which is renewed first
+   */
+  static adopt(lease, number, sinceSent, { deadline = lease.client.deadline, signal }) {
+    lease.#number = number;
+    lease.#sinceRenewal = sinceSent;
+    if (lease.#ageMs() <= lease.ttl / 3) return lease.#start();
+    const confirming = lease.#confirm(lease.#countDown(deadline), signal);
+    return confirming.finally(() => lease.#renewals.forget(lease)).then((isAlive) => {
+      if (isAlive) return lease.#start();
+      throw new NotExecuted("timeout", "the lease ended while an item was being claimed");
+    });
+  }
+
+  /**
+   * Stops renewing the lease of a claim that ends. The cluster ends it too, unless it has other
+   * keys. `Taken` calls this.
+   * @param {Lease} lease
+   */
+  static endWithClaim(lease) {
+    lease.#stop(false);
+    if (lease.#isShared) lease.#releasing ??= lease.#revokeBriefly();
+    lease.#releasing ??= RELEASED;
+    leasesOf(lease.client).delete(lease);
   }
 
   /** The number to pass as `lease`. It throws before the lease is granted. */
   get number() {
     if (!this.#number) throw new TypeError("this lease has not been granted: use `db.lease()`");
+    this.#isShared = true;
     return this.#number;
   }
 
   /** Aborted when the lease is lost or released. */
   get signal() {
+    if (!this.#lost) {
+      this.#lost = new AbortController();
+      if (this.#hasStopped) this.#abort();
+    }
     return this.#lost.signal;
   }
 
   /** Whether the lease has ended or may end at any moment. This sends no request. */
   get isLost() {
-    return this.signal.aborted || this.#leftMs() <= 0;
+    return this.#hasStopped || this.#leftMs() <= 0;
   }
 
   /**
@@ -146,8 +183,7 @@ export class Lease {
    */
   async release() {
     this.#stop();
-    const limitMs = Math.min(this.ttl, RELEASE_WAIT_MS);
-    this.#releasing ??= waitAtMost(limitMs, this.#revoke(this.number));
+    this.#releasing ??= this.#revokeBriefly();
     await this.#releasing;
     leasesOf(this.client).delete(this);
   }
@@ -174,6 +210,28 @@ export class Lease {
 
   #refuseIfLost() {
     if (this.isLost) throw new NotExecuted("not_found", `lease ${this.number} is lost or released`);
+  }
+
+  /** Many leases end before their first renewal, and then cost only this timer. */
+  #start() {
+    const delayMs = Math.min(CLOCK_MS, this.ttl / 3 - this.#ageMs());
+    this.#timer = setTimeout(() => (this.renewing = this.#keepAlive()), Math.max(0, delayMs));
+    leasesOf(this.client).add(this);
+    return this;
+  }
+
+  /**
+   * Returns a function that gives what is left of a deadline, and throws after it.
+   * @param {number} deadline
+   */
+  #countDown(deadline) {
+    const sinceGrant = new Stopwatch();
+    return () => {
+      const leftMs = deadline - sinceGrant.elapsedMs;
+      if (leftMs > 0) return leftMs;
+      const message = `the cluster answers too slowly to keep a lease of ${this.ttl} ms`;
+      throw new NotExecuted("timeout", message);
+    };
   }
 
   #ageMs() {
@@ -247,10 +305,21 @@ export class Lease {
 
   /** Stops the renewals, and aborts the signal. */
   #stop(isLost = this.#leftMs() <= 0) {
-    if (isLost && !this.signal.aborted) reportLoss(this);
-    const reason = "could not be renewed in time, or was ended by somebody else";
-    this.#lost.abort(new Lost(`lease ${this.number} ${reason}`));
+    if (this.#hasStopped) return;
+    this.#hasStopped = true;
+    if (isLost) reportLoss(this);
+    clearTimeout(this.#timer);
+    this.#abort();
     this.#renewals.forget(this);
+  }
+
+  #abort() {
+    const reason = "could not be renewed in time, or was ended by somebody else";
+    this.#lost?.abort(new Lost(`lease ${this.#number} ${reason}`));
+  }
+
+  #revokeBriefly() {
+    return waitAtMost(Math.min(this.ttl, RELEASE_WAIT_MS), this.#revoke(this.number));
   }
 
   /**

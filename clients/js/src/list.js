@@ -22,13 +22,10 @@ export const sessionOf = new WeakMap();
 
 /** Reads one range of keys. */
 export class RangeReader {
-  /** The revision of the first page of `entries`. */
-  firstRevision = 0;
   #client;
   #keys;
   #options;
   #keysOnly;
-  #pageKeys;
   #keysLeft;
   /** The store of the previous page, or 0. */
   #store = 0;
@@ -38,15 +35,14 @@ export class RangeReader {
   /**
    * @param {Client} client
    * @param {Arguments} keys
-   * @param {Options & {keysOnly?: boolean, limit?: number, pageKeys?: number}} options
+   * @param {Options & {keysOnly?: boolean, limit?: number}} options
    */
   constructor(client, keys, options) {
-    const { deadline = client.deadline, signal, limit = Infinity, pageKeys = Infinity } = options;
+    const { deadline = client.deadline, signal, limit = Infinity } = options;
     if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= 0)) {
       throw new RangeError("`limit` must be a whole number, 0 or more and below 2^53");
     }
     this.#keysOnly = options.keysOnly || undefined;
-    this.#pageKeys = pageKeys;
     this.#keysLeft = limit;
     this.#client = client;
     this.#keys = keys;
@@ -56,23 +52,14 @@ export class RangeReader {
   /**
    * Yields the entries at one revision, and throws `Compacted` once that is gone.
    * @param {number} [revision] by default, the current one
-   */
-  scan(revision) {
-    return this.entries({ atOneRevision: true, revision });
-  }
-
-  /**
-   * Yields the entries, either at the revision of the first page or each page at the current one.
-   * @param {{atOneRevision: boolean, revision?: number}} options
    * @returns {AsyncGenerator<Entry, void>}
    */
-  async *entries({ atOneRevision, revision }) {
+  async *scan(revision) {
     if (this.#keysLeft === 0) return;
     let page = await this.#page(undefined, revision);
-    this.firstRevision = page.revision;
     yield* page.entries;
     while (page.next) {
-      page = await this.#page(page.next, atOneRevision ? page.revision : undefined);
+      page = await this.#page(page.next, page.revision);
       yield* page.entries;
     }
   }
@@ -193,8 +180,8 @@ export class RangeReader {
    */
   async #page(start, revision) {
     const range = rangeOf(this.#keys);
-    const most = Math.min(this.#keysLeft, this.#pageKeys);
-    const paging = { limit: most < 2 ** 32 ? most : undefined, keys_only: this.#keysOnly };
+    const limit = this.#keysLeft < 2 ** 32 ? this.#keysLeft : undefined;
+    const paging = { limit, keys_only: this.#keysOnly };
     const request = { ...range, ...paging, start: start ?? range.start, revision };
     const page = await this.#client.call("range", request, this.#options);
     const store = sessionOf.get(this.#client)?.store ?? 0;

@@ -2,23 +2,24 @@
 
 import { Block, Blocks } from "./block.js";
 import { dismiss } from "./calls.js";
-import { Compacted, Lost, hasCode, isTemporary, withoutDoubt } from "./errors.js";
+import { Lost, NotExecuted, hasCode, isTemporary, withoutDoubt } from "./errors.js";
 import { Lease, RETRY_MS, foundEmpty, workOf } from "./lease.js";
-import { placeKey, readLine, repairPlace } from "./line.js";
+import { placeKey } from "./line.js";
 import { sessionOf } from "./list.js";
-import { reportLoss, warnOfLoss } from "./loss.js";
+import { reportLoss, warnOfLoss, warnerOf } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
 import { resultOf, withForm } from "./results.js";
 import { refuseExtraArguments } from "./strict.js";
 import { Txn } from "./txn.js";
 import { Wakeup, link, onAbort, sleep, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
-import { asBytes, sameBytes } from "./wire.js";
+import { asBytes } from "./wire.js";
 
 /**
  * @import { Client } from "./client.js"
  * @import { Options } from "./store.js"
  * @import { Session } from "./session.js"
  * @import { Committed } from "./txn.js"
+ * @import { Wait } from "./waits.js"
  * @import { Data } from "./wire.js"
  */
 /**
@@ -34,7 +35,7 @@ import { asBytes, sameBytes } from "./wire.js";
 export const JOIN_MS = 1000;
 /** How long a contender that gives up waits for the cluster to confirm that it has left. */
 export const LEAVE_MS = 1000;
-export const DEFAULT_HOLDER = "a program in JavaScript";
+const DEFAULT_HOLDER = "a program in JavaScript";
 
 /** A lock, a leadership or an item of a queue, while this program holds it. */
 export class Lock {
@@ -42,18 +43,24 @@ export class Lock {
   wasLost = false;
   /** @type {Promise<void> | undefined} */
   #releasing;
+  #key;
 
   /**
    * @param {Lease} lease
-   * @param {Uint8Array} key
+   * @param {Data} key
    * @param {number} fence
    */
   constructor(lease, key, fence) {
     this.lease = lease;
-    /** @type {Uint8Array} */
-    this.key = key;
+    this.#key = key;
     /** Higher than that of every earlier holder, so other systems can refuse an outdated one. */
     this.fence = fence;
+  }
+
+  /** @returns {Uint8Array} */
+  get key() {
+    if (typeof this.#key === "string") this.#key = asBytes(this.#key);
+    return this.#key;
   }
 
   /** Aborted when the lock is lost. */
@@ -201,12 +208,13 @@ export class Contender {
       const key = placeKey(this.#prefix, lease.number);
       const joining = lease.put(key, this.#holder, options);
       joining.catch(dismiss);
-      const fence = await unlessAborted(joining, signal);
-      await this.#waitForTurn(key, fence, signal);
+      const lock = new Lock(lease, key, await unlessAborted(joining, signal));
+      signal.throwIfAborted();
+      await unlessAborted(this.#waitForTurn(lock, signal), signal);
       signal.throwIfAborted();
       if (lease.isLost) throw placeLost();
       warnOfLoss(lease, this.#title);
-      return new Lock(lease, key, fence);
+      return lock;
     } catch (error) {
       const leaving = granting.then(() => lease.release(), () => {});
       if (this.#client.state === "connected") await waitAtMost(LEAVE_MS, leaving);
@@ -217,47 +225,48 @@ export class Contender {
   }
 
   /**
-   * Watches only the place directly ahead, so that each release wakes one contender.
-   * @param {Uint8Array} key
-   * @param {number} fence the revision that created the key
-   * @param {AbortSignal} signal
+   * Waits until the node says that the place holds the lock. The same wait reports a later loss.
+   * @param {Lock} lock
+   * @param {AbortSignal} signal aborted when the attempt is given up
+   * @returns {Promise<void>}
    */
-  async #waitForTurn(key, fence, signal) {
-    for (;;) {
-      try {
-        const reading = readLine(this.#client, this.#prefix, this.#deadline);
-        const { places, revision } = await unlessAborted(reading, signal);
-        // A read shared with other contenders may have begun before this place was written.
-        if (revision < fence) continue;
-        const position = places.findIndex((place) => sameBytes(place.key, key));
-        if (position < 0) throw placeLost();
-        if (position === 0) return;
-        const ahead = places[position - 1];
-        if (ahead.lease === 0) {
-          await unlessAborted(repairPlace(this.#client, ahead), signal);
+  #waitForTurn({ lease, key, fence }, signal) {
+    const { promise, resolve, reject } = Promise.withResolvers();
+    let isHeld = false;
+    /** @type {Wait} */
+    const wait = {
+      args: { place: key, fence },
+      onState: (state) => {
+        if (state === "turn") {
+          isHeld = true;
+          resolve(undefined);
+        } else if (state === "waiting") {
+          if (!signal.aborted) this.#stopAfter(this.#wait);
+        } else if (isHeld) {
+          reportLoss(lease);
+          lease.release();
         } else {
-          this.#stopAfter(this.#wait);
-          await this.#watchPlace(ahead.key, revision, signal);
+          reject(placeLost());
         }
-      } catch (error) {
-        if (signal.aborted || this.#wait === 0 || !isTemporary(error)) throw error;
-        await sleep(RETRY_MS, signal);
-      }
-    }
+      },
+      onError: (error) => {
+        if (!isHeld) reject(error);
+        // The renewals and the release still notice a loss.
+        else warnerOf.get(this.#client)?.(`a loss of ${this.#title} may show late: ${error}`);
+      },
+    };
+    if (this.#wait === 0) this.#limitAnswer(reject);
+    this.#session.waits.start(wait);
+    onAbort(lease.signal, () => this.#session.waits.end(wait));
+    return promise;
   }
 
-  /**
-   * Waits for a place to be deleted. Also returns when the leader changes, so that the next watch
-   * is on the new leader. On a follower, each handover of the lock would wait for a heartbeat.
-   * @param {Uint8Array} key
-   * @param {number} revision
-   * @param {AbortSignal} signal
-   */
-  async #watchPlace(key, revision, signal) {
-    const stop = new AbortController();
-    const unlink = link(stop, signal, this.#session.connection.signal);
-    await waitForDeletion(this.#client, key, revision, stop.signal).finally(unlink);
-    signal.throwIfAborted();
+  /** @param {(error: unknown) => void} fail called unless the attempt ends within the deadline */
+  #limitAnswer(fail) {
+    const deadline = this.#deadline ?? this.#client.deadline;
+    this.#cancelTimer = startTimer(deadline, () => {
+      fail(new NotExecuted("unreachable", `no answer within ${deadline} ms`));
+    });
   }
 }
 
@@ -277,7 +286,7 @@ export async function hold(lock, work) {
       stopListening = onAbort(lease.signal, () => reject(lockLost()));
       if (!lease.signal.aborted) startWork(lock, work).then(resolve, reject);
     });
-    // While the work blocks the event loop, no timer and no watch can report a loss.
+    // While the work blocks the event loop, no timer and no notice can report a loss.
     if (lease.isLost) throw lockLost();
   } finally {
     stopListening();
@@ -310,49 +319,6 @@ async function startWork(lock, work) {
     workOf.delete(lock.lease);
     ended.wake();
   }
-}
-
-/**
- * Aborts the lock's signal as soon as its key is deleted.
- * @template {Lock} T
- * @param {T} lock
- */
-export function watchForLoss(lock) {
-  // If the key cannot be watched, the renewals and the release still notice a loss.
-  releaseWhenDeleted(lock).catch(() => {});
-  return lock;
-}
-
-/** @param {Lock} lock */
-async function releaseWhenDeleted({ lease, key, fence, signal }) {
-  const { client } = lease;
-  let heldAt = fence;
-  while (!(await waitForDeletion(client, key, heldAt, signal))) {
-    const { entry, revision } = await client.call("get", { key }, { deadline: Infinity, signal });
-    if (entry?.create_revision !== fence) break;
-    heldAt = revision;
-  }
-  if (!signal.aborted) reportLoss(lease);
-  await lease.release();
-}
-
-/**
- * @param {Client} client
- * @param {Uint8Array} key
- * @param {number} revision a revision at which the key existed
- * @param {AbortSignal} signal
- * @returns {Promise<boolean>} true if it was deleted; false if the caller must read it again
- */
-async function waitForDeletion(client, key, revision, signal) {
-  try {
-    // A write counts as well: it may have taken the key off its lease.
-    for await (const { kind } of client.watch({ key, fromRevision: revision + 1, signal })) {
-      return kind === "delete";
-    }
-  } catch (error) {
-    if (!(error instanceof Compacted)) throw error;
-  }
-  return false;
 }
 
 function notHeld() {

@@ -13,6 +13,8 @@ export const CHECK_MS = 100;
 /** Requests of this total size can hold up a ping on a narrow link. */
 const LARGE_BYTES = 64 << 10;
 const MAX_SILENCE_MS = 16_000;
+/** A node owes a waiter nothing. After this silence, a ping shows whether it is still there. */
+const WAITER_PING_MS = 1000;
 
 /** Thrown when the session leaves a node because it does not answer. */
 export class Silence extends Error {}
@@ -38,9 +40,10 @@ export class Monitor {
    * Throws `Silence` once the limit is reached.
    * @param {Socket} socket
    * @param {Set<Call>} inFlight
+   * @param {boolean} hasWaits
    * @returns {boolean} whether a ping is due
    */
-  check(socket, inFlight) {
+  check(socket, inFlight, hasWaits) {
     const now = performance.now();
     const heardAt = Math.max(this.silentSince, socket.lastSignOfLifeAt);
     const silentMs = inFlight.size > 0 ? now - heardAt : 0;
@@ -49,6 +52,7 @@ export class Monitor {
     if (this.isOverdue && !wasOverdue) return true;
     const limitMs = Math.max(this.#limitMs, socket.patienceMs);
     if (silentMs > limitMs) throw this.#giveUp(inFlight, limitMs);
+    if (hasWaits && inFlight.size === 0 && now - this.silentSince > WAITER_PING_MS) return true;
     return now - this.keptAliveAt > (socket.limits.session_ttl_ms ?? 60_000) / 3;
   }
 

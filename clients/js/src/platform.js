@@ -8,6 +8,8 @@ import { SetupError } from "./errors.js";
 const MAX_MESSAGE_BYTES = 160 << 20;
 /** A smaller difference between two clocks is drift, not sleep. */
 const MIN_SLEEP_MS = 100;
+/** How far two clocks may move apart before the uptime is read again. */
+const MAX_DRIFT_MS = 5;
 
 /**
  * Imports a module of Node.js in a way that bundlers for browsers leave alone.
@@ -107,11 +109,28 @@ function sleepAwareMs() {
   }
 }
 
+/** The clocks at one moment. Reading the uptime is slow, so stopwatches share a reading. */
+let reading = { monotonic: NaN, timeOfDay: NaN, sleepAware: NaN };
+
+/**
+ * What `sleepAwareMs` gives at a moment that the other two clocks describe.
+ * @param {number} monotonic
+ * @param {number} timeOfDay
+ */
+function sleepAwareMsAt(monotonic, timeOfDay) {
+  const awakeMs = monotonic - reading.monotonic;
+  if (Math.abs(timeOfDay - reading.timeOfDay - awakeMs) < MAX_DRIFT_MS) {
+    return reading.sleepAware + awakeMs;
+  }
+  reading = { monotonic, timeOfDay, sleepAware: sleepAwareMs() };
+  return reading.sleepAware;
+}
+
 /** Measures time including the machine's sleep, during which `performance.now` may stop. */
 export class Stopwatch {
   #monotonic = performance.now();
   #timeOfDay = Date.now();
-  #sleepAware = sleepAwareMs();
+  #sleepAware = sleepAwareMsAt(this.#monotonic, this.#timeOfDay);
 
   get elapsedMs() {
     const awakeMs = performance.now() - this.#monotonic;

@@ -1,72 +1,94 @@
-// Work queues, shared with the clients in other languages.
-//
-// `queue/NAME` counts the items, and `queue/NAME/NUMBER` is an item. A worker claims it with the
-// key `queue/NAME/NUMBER/taker`, which belongs to the worker's lease. Each claim also appends
-// nothing to the item, whose version so counts the attempts. A delay is a claim on a lease that
-// nobody renews.
+// Work queues. Their rules are in the nodes, so each put, take and acknowledgement is one call.
 
-import { nameOf } from "./arguments.js";
 import { CALL_OPTIONS } from "./caller.js";
 import { dismiss } from "./calls.js";
 import {
-  Compacted, NotExecuted, checkOptions, hasCode, isTemporary, withoutDoubt,
+  Unknown, checkNumbers, checkOptions, hasCode, isOutOfSpace, isTemporary, withoutDoubt,
 } from "./errors.js";
-import { RETRY_MS } from "./lease.js";
-import { RangeReader } from "./list.js";
-import { DEFAULT_HOLDER, JOIN_MS, checkWait, watchForLoss } from "./lock.js";
-import { warnOfLoss, warnerOf } from "./loss.js";
-import { resultOf, withForm } from "./results.js";
+import { Lease, RETRY_MS } from "./lease.js";
+import { JOIN_MS, LEAVE_MS, checkWait } from "./lock.js";
+import { warnerOf } from "./loss.js";
+import { Stopwatch } from "./platform.js";
+import { transact } from "./results.js";
 import { refuseExtraArguments } from "./strict.js";
-import { DELAYED, NUMBER_DIGITS, TAKER, Taken } from "./taken.js";
-import { checkTtl, transactWithTtl, ttlOfDelay } from "./ttl.js";
+import { Taken } from "./taken.js";
+import { checkTtl, delayMs } from "./ttl.js";
 import { Txn, isTxn, optionsWithoutTxn } from "./txn.js";
-import { link, sleep, startTimer } from "./waiting.js";
-import { Entry, asBytes } from "./wire.js";
+import { onAbort, sleep, startTimer, waitAtMost } from "./waiting.js";
+import { asField, nameOf, textOf } from "./wire.js";
 
 /**
  * @import { Client } from "./client.js"
  * @import { Options } from "./store.js"
- * @import { Lease } from "./lease.js"
  * @import { Committed } from "./txn.js"
- * @import { Data } from "./wire.js"
+ * @import { Wait, Waits } from "./waits.js"
+ * @import { Arguments, Data } from "./wire.js"
  */
 /** @typedef {Committed & {number: number | null}} Queued `number` is null if nothing was added. */
 /** @typedef {Options & {delay?: number}} ItemOptions Nobody takes the item for `delay` ms. */
 /**
  * @typedef {object} QueueOptions All times are in milliseconds.
  * @property {number} [ttl] how soon a dead worker's item returns; 10,000 by default
- * @property {number} [retryDelay] how long an item that was given back waits; 0 by default
+ * @property {number} [retryDelay] how long an item that was given back waits; by default one
+ *   second, doubled with each attempt up to ten minutes
  * @property {number} [maxAttempts] how often an item is taken before it moves to `dead`
  * @property {Data} [dead] the name of the queue for such items; `NAME/dead` by default
  */
+/** @typedef {"ready" | "taken" | "delayed"} ItemState */
+/**
+ * @typedef {object} ListedItem An item as `Queue.items` saw it.
+ * @property {number} number
+ * @property {ItemState} state
+ * @property {Uint8Array} value
+ * @property {string} text
+ * @property {number} attempts how often it has been taken
+ * @property {string | null} lastError
+ * @property {Date | null} due when a delayed item becomes ready
+ */
 
-/** Small pages keep the cost of `take` independent of the backlog. */
-const PAGE_KEYS = 128;
-const COUNT_ATTEMPTS = 5;
+const TAKE_OPTIONS = ["wait", "signal", "deadline"];
+/** The pause before a take that a full store has refused is made again. */
+const FULL_MS = 500;
+
+/** @type {WeakMap<Client, Set<Promise<unknown>>>} Claims under way, and those being undone. */
+const openClaims = new WeakMap();
+
+/**
+ * Gives the claims that are under way a moment to return their items. `Client.close` calls this.
+ * @param {Client} client
+ */
+export async function endClaims(client) {
+  const claims = openClaims.get(client);
+  if (claims?.size && client.state === "connected") {
+    await waitAtMost(LEAVE_MS, Promise.allSettled(claims));
+  }
+}
 
 /** One worker at a time has an item. Items are taken in the order in which they were put. */
 export class Queue {
   #client;
-  #counter;
-  #prefix;
-  /** The range of the items and their claims. It leaves out nested queues, such as `NAME/dead`. */
-  #keys;
-  #options;
+  #waits;
+  #name;
+  #retries;
+  #take;
+  #claims;
   #closed;
 
   /**
    * `Client.queue` calls this.
    * @param {Client} client
+   * @param {Waits} waits
    * @param {string} name
    * @param {QueueOptions} options
    * @param {AbortSignal} closed
    */
-  constructor(client, name, options, closed) {
+  constructor(client, waits, name, options, closed) {
     this.#client = client;
-    this.#counter = `queue/${name}`;
-    this.#prefix = `queue/${name}/`;
-    this.#keys = { start: asBytes(`${this.#prefix}0`), end: asBytes(`${this.#prefix}:`) };
-    this.#options = checkedOptions(name, options);
+    this.#waits = waits;
+    this.#name = name;
+    this.#retries = retriesOf(name, options);
+    this.#take = { queue: name, ttl_ms: options.ttl ?? 10_000, ...this.#retries };
+    this.#claims = openClaims.getOrInsertComputed(client, () => new Set());
     this.#closed = closed;
   }
 
@@ -93,275 +115,279 @@ export class Queue {
    * @returns {Promise<number | Queued>}
    */
   async put(value, txnOrOptions, options) {
-    const bytes = asBytes(value);
-    if (isTxn(txnOrOptions)) return this.#putWith(bytes, txnOrOptions, options);
-    const { delay = 0, ...rest } = checkedItemOptions(optionsWithoutTxn(txnOrOptions, options));
-    if (delay !== 0) {
-      return Number((await this.#putWith(bytes, new Txn(), { ...rest, delay })).number);
+    const hasTxn = isTxn(txnOrOptions);
+    const itemOptions = (hasTxn ? options : optionsWithoutTxn(txnOrOptions, options)) ?? {};
+    checkOptions(itemOptions, [...CALL_OPTIONS, "delay"]);
+    const { delay, deadline, signal } = itemOptions;
+    const args = { queue: this.#name, value: asField(value), delay_ms: delayMs(delay) };
+    if (!hasTxn) {
+      return (await this.#client.call("queue_put", args, { deadline, signal })).item.number;
     }
-    const { number, key } = await this.#nextItem(rest);
-    await this.#client.put(key, bytes, rest);
-    return number;
+    const { given, hasOtherwise } = txnOrOptions;
+    const request = { ...given, success: [...given.success, { queue_put: args }] };
+    const form = hasOtherwise ? undefined : "transaction";
+    const done = await transact(this.#client, request, form, { deadline, signal });
+    return { ...done, number: (done.succeeded ? done.results.pop()?.number : null) ?? null };
   }
 
   /**
-   * @param {Uint8Array} value
-   * @param {Txn} txn
-   * @param {ItemOptions} [itemOptions]
-   * @returns {Promise<Queued>}
-   */
-  async #putWith(value, txn, itemOptions) {
-    const { delay = 0, ...options } = checkedItemOptions(itemOptions);
-    const ttl = ttlOfDelay(delay);
-    const given = structuredClone(txn.given);
-    const form = txn.hasOtherwise ? undefined : "transaction";
-    const { number, key } = await this.#nextItem(options);
-    const request = (/** @type {number | undefined} */ lease) => {
-      const adding = new Txn().put(key, value);
-      if (lease) adding.put(key + TAKER, DELAYED, { lease });
-      return { ...given, success: [...given.success, ...adding.given.success] };
-    };
-    const adding = ttl === 0
-      ? this.#client.call("transaction", request(undefined), options)
-      : transactWithTtl(this.#client, { ...options, ttl }, request);
-    const ok = await adding.catch((error) => Promise.reject(withForm(error, form)));
-    const { succeeded, revision, results } = resultOf(ok, form);
-    if (!succeeded) return { succeeded, revision, results, number: null };
-    return { succeeded, revision, results: results.slice(0, given.success.length), number };
-  }
-
-  /** @param {Options} [options] */
-  async #nextItem(options) {
-    const number = await this.#client.increment(this.#counter, 1, options).catch((error) => {
-      throw withoutDoubt(dismiss(error), this.#client, "the item was not added");
-    });
-    if (number < 0) {
-      throw new NotExecuted("bad_request", `the counter ${this.#counter} is negative`);
-    }
-    const key = this.#prefix + String(number).padStart(NUMBER_DIGITS, "0");
-    return { number: Number(number), key };
-  }
-
-  /**
-   * Takes the first free item. Waits for one, also through outages.
+   * Takes the first ready item. Waits for one, also through outages.
    * @overload
    * @param {Options & {wait?: undefined}} [options]
    * @returns {Promise<Taken>}
    */
   /**
-   * Takes the first free item, or returns null if there is none within `wait` milliseconds.
+   * Takes the first ready item, or returns null if there is none within `wait` milliseconds.
    * @overload
    * @param {Options & {wait?: number}} options
    * @returns {Promise<Taken | null>}
    */
   /** @param {Options & {wait?: number}} [options] */
   async take(options = {}) {
-    checkOptions(options, ["wait", "signal", "deadline"]);
+    checkOptions(options, TAKE_OPTIONS);
     const { wait = Infinity, deadline = this.#client.deadline, signal } = options;
     checkWait(wait);
-    if (wait === 0) return (await this.#takeFirstFree({ deadline, signal })).taken;
+    if (wait === 0) return await this.#takeReady({ deadline, signal });
     const endsAt = performance.now() + wait;
-    const stop = new AbortController();
-    const unlink = link(stop, signal, this.#closed);
-    const cancelTimer = startTimer(wait, () => stop.abort());
-    try {
-      do {
+    let hasWarned = false;
+    for (;;) {
+      try {
+        // A take that is under way at the end of `wait` gets the time to finish.
         const leftMs = Math.min(deadline, Math.max(endsAt - performance.now(), JOIN_MS));
-        const taken = await this.#takeOrWait({ deadline: leftMs, signal }, stop.signal);
-        if (taken) return taken;
-      } while (!stop.signal.aborted);
-      signal?.throwIfAborted();
-      this.#closed.throwIfAborted();
-      return null;
-    } finally {
-      cancelTimer();
-      unlink();
+        const item = await this.#takeReady({ deadline: leftMs, signal });
+        if (item || !(await this.#waitForItem(endsAt, signal))) return item;
+      } catch (error) {
+        this.#closed.throwIfAborted();
+        if (!isTemporary(error)) throw error;
+        const isFull = isOutOfSpace(error);
+        if (isFull && !hasWarned) this.#warn(`waits for space: ${error}`);
+        hasWarned ||= isFull;
+        await sleep(Math.min(isFull ? FULL_MS : RETRY_MS, endsAt - performance.now()), signal);
+        // Neither an outage nor a full store must look like an empty queue.
+        if (performance.now() >= endsAt) throw error;
+      }
     }
+  }
+
+  /**
+   * Handles one item after another, until the signal is aborted. Then it throws its reason.
+   * An item is acknowledged when the handler returns, together with the `Txn` that it may return.
+   * If the handler throws, the item is given back with that error, and a warning is logged.
+   * @param {(item: Taken) => unknown} handler
+   * @param {{signal?: AbortSignal}} [options] a handler that has begun runs to its end
+   * @returns {Promise<never>}
+   */
+  async work(handler, options = {}) {
+    checkOptions(options, ["signal"]);
+    if (typeof handler !== "function") throw new TypeError("`handler` must be a function");
+    const { signal } = options;
+    /** @type {Taken | null} */
+    let next = null;
+    for (;;) {
+      if (signal?.aborted) await next?.releaseUntried();
+      signal?.throwIfAborted();
+      /** @type {Taken} */
+      const item = next ?? (await this.take({ signal }));
+      next = null;
+      try {
+        const result = await handler(item);
+        const txn = isTxn(result) ? result : new Txn();
+        if (Taken.hasEnded(item)) continue;
+        if (signal?.aborted) await item.acknowledge(txn);
+        else next = await this.#acknowledgeAndTake(item, txn);
+      } catch (error) {
+        this.#warn(`failed at item ${item.number}, attempt ${item.attempts}: ${error}`);
+        await item.release({ error });
+      }
+    }
+  }
+
+  /**
+   * Removes an item that is ready or delayed. Returns false if it is taken or gone.
+   * @param {number} number
+   * @param {Options} [options]
+   */
+  async cancel(number, options) {
+    checkNumbers({ number }, "number");
+    const args = { queue: this.#name, number };
+    return (await this.#client.call("queue_remove", args, options)).item?.state === "removed";
   }
 
   /**
    * How many items there are, and how many of them are taken or delayed.
    * @param {Options} [options]
    */
-  async count(options = {}) {
-    checkOptions(options, CALL_OPTIONS);
-    for (let attempt = 1; ; attempt += 1) {
-      try {
-        return await this.#count(options);
-      } catch (error) {
-        if (!(error instanceof Compacted) || attempt === COUNT_ATTEMPTS) throw error;
-      }
+  async count(options) {
+    const { ready, taken, delayed } = await this.counts(options);
+    return { items: ready + taken + delayed, taken: taken + delayed };
+  }
+
+  /**
+   * How many items are in each state.
+   * @param {Options} [options]
+   * @returns {Promise<Record<ItemState, number>>}
+   */
+  async counts(options) {
+    const { queues } = await this.#client.call("queues", { queue: this.#name }, options);
+    const [{ ready = 0, taken = 0, delayed = 0 }] = queues;
+    return { ready, taken, delayed };
+  }
+
+  /**
+   * Yields the items by number, and takes none. Each page shows the queue as it is then.
+   * @param {Options & {state?: ItemState}} [options]
+   * @returns {AsyncGenerator<ListedItem, void>}
+   */
+  async *items(options = {}) {
+    checkOptions(options, [...CALL_OPTIONS, "state"]);
+    const { state, ...rest } = options;
+    const args = { queue: this.#name, state, values: true, after: 0 };
+    for (;;) {
+      const { items, more } = await this.#client.call("queue_items", args, rest);
+      yield* items.map(listed);
+      if (!more) return;
+      args.after = items.at(-1).number;
     }
   }
 
   /** @param {Options} options */
-  async #count(options) {
-    const counts = { item: 0, taker: 0, other: 0 };
-    const keys = this.#client.scan({ ...options, ...this.#keys, keysOnly: true });
-    for await (const { name } of keys) counts[this.#kindOf(name)] += 1;
-    return { items: counts.item, taken: counts.taker };
+  async #takeReady(options) {
+    const send = () => this.#client.call("queue_take", this.#take, options);
+    for (;;) {
+      const { item, more } = await this.#claim(send, options);
+      if (!more) return item;
+    }
   }
 
   /**
-   * @param {Options} options
-   * @param {AbortSignal} stop ends the waiting, but not a claim
+   * @param {Taken} item
+   * @param {Txn} txn
    */
-  async #takeOrWait(options, stop) {
+  async #acknowledgeAndTake(item, txn) {
+    const send = async () => {
+      const { succeeded, results } = await Taken.remove(item, txn, [{ queue_take: this.#take }]);
+      return succeeded ? results[results.length - 1] : {};
+    };
     try {
-      const { taken, revision } = await this.#takeFirstFree(options);
-      if (taken) return taken;
-      await this.#waitForItem(revision, stop);
+      return (await this.#claim(send, {})).item;
     } catch (error) {
+      const mayBeOfTake = isOutOfSpace(error) || hasCode(error, "permission_denied", "too_large");
+      if (Taken.hasEnded(item) && !hasCode(error, "condition_failed")) return null;
+      if (!mayBeOfTake) throw error;
+      // A refusal of the next take must not cost the work that was done.
+      await item.acknowledge(txn);
+      return null;
+    }
+  }
+
+  /**
+   * @param {() => Promise<Arguments>} send makes a request, and returns the result of its take
+   * @param {Options} options
+   * @returns {Promise<{item: Taken | null, more?: boolean}>}
+   */
+  async #claim(send, options) {
+    this.#closed.throwIfAborted();
+    const { promise, resolve } = Promise.withResolvers();
+    this.#claims.add(promise);
+    const sinceSent = new Stopwatch();
+    let row;
+    try {
+      const { item, dead, more } = await send();
+      row = item;
+      if (dead) this.#warn(`moved ${dead} items without attempts left to the queue for dead items`);
       this.#closed.throwIfAborted();
-      if (error instanceof Compacted || hasCode(error, "not_found")) return null;
-      // An outage must not look like an empty queue.
-      if (stop.aborted || !isTemporary(error)) throw error;
-      await sleep(RETRY_MS);
-      if (stop.aborted) throw options.signal?.reason ?? error;
-    }
-    return null;
-  }
-
-  /**
-   * @param {number} after a revision at which no item was free
-   * @param {AbortSignal} signal
-   */
-  async #waitForItem(after, signal) {
-    const changes = this.#client.watch({ ...this.#keys, fromRevision: after + 1, signal });
-    let deleted = "";
-    for await (const { kind, entry: { name, version } } of changes) {
-      // An acknowledged item is deleted just before its claim.
-      const isGivenBack = this.#kindOf(name) === "taker" && name !== deleted + TAKER;
-      // A claim writes its item too, which leaves a higher version.
-      const isNew = this.#kindOf(name) === "item" && version === 1;
-      if (kind === "put" ? isNew : isGivenBack) return;
-      deleted = kind === "delete" ? name : "";
-    }
-  }
-
-  /** @param {Options} options */
-  async #takeFirstFree(options) {
-    const paging = { ...options, keysOnly: true, pageKeys: PAGE_KEYS };
-    const reader = new RangeReader(this.#client, this.#keys, paging);
-    let lease;
-    let taken = null;
-    try {
-      // The pages need not share a revision, because only a claim is certain.
-      for await (const item of this.#freeItems(reader.entries({ atOneRevision: false }), options)) {
-        if (item.version > this.#options.maxAttempts) {
-          await this.#moveToDead(item.name, options);
-          continue;
-        }
-        lease ??= await this.#client.lease({ ...options, ttl: this.#options.ttl });
-        taken = await this.#claim(item.name, lease, options);
-        if (taken) break;
-      }
-      return { taken, revision: reader.firstRevision };
+      const lease = new Lease(this.#client, this.#take.ttl_ms);
+      const adopting = row && Lease.adopt(lease, row.lease, sinceSent, options);
+      if (adopting instanceof Promise) await adopting;
+      this.#claims.delete(promise);
+      resolve(undefined);
+      return { item: row ? new Taken(lease, this.#name, row, this.#retries) : null, more };
     } catch (error) {
-      // The release below undoes a claim that may have been executed.
-      throw withoutDoubt(dismiss(error), this.#client, "no item was taken");
+      // If this fails, the claim expires by itself.
+      this.#undo(row, error).catch(dismiss).then(() => resolve(this.#claims.delete(promise)));
+      throw withoutDoubt(error, this.#client, "no item was taken");
+    }
+  }
+
+  /**
+   * Returns the item of a take that has failed, so that it loses neither time nor an attempt.
+   * @param {Arguments | undefined} row the item, if the answer has arrived
+   * @param {unknown} error
+   */
+  async #undo(row, error) {
+    const options = { deadline: this.#take.ttl_ms };
+    if (error instanceof Unknown) {
+      const done = await this.#client.resolve(error, options).finally(() => dismiss(error));
+      row = (done?.results?.at(-1) ?? done)?.item;
+    }
+    if (row?.state !== "taken") return;
+    const args = { queue: this.#name, number: row.number, fence: row.fence, untried: true };
+    await this.#client.call("queue_give_back", args, options);
+  }
+
+  /**
+   * @param {number} endsAt
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<boolean>} true if the node has woken this caller, and false at the end
+   */
+  async #waitForItem(endsAt, signal) {
+    if (performance.now() >= endsAt) return false;
+    this.#closed.throwIfAborted();
+    const { promise, resolve, reject } = Promise.withResolvers();
+    /** @type {Wait} */
+    const wait = {
+      args: { queue: this.#name },
+      onState: (state) => state === "ready" && resolve(true),
+      onError: reject,
+    };
+    this.#waits.start(wait);
+    const cleanups = [signal, this.#closed].map((it) => onAbort(it, () => reject(it?.reason)));
+    if (endsAt < Infinity) {
+      cleanups.push(startTimer(endsAt - performance.now(), () => resolve(false)));
+    }
+    try {
+      return await promise;
     } finally {
-      if (!taken) lease?.release();
+      for (const cleanup of cleanups) cleanup();
+      this.#waits.end(wait);
     }
   }
 
-  /**
-   * Yields the items that are not followed by a claim.
-   * @param {AsyncIterable<Entry>} entries
-   * @param {Options} options
-   */
-  async *#freeItems(entries, options) {
-    let free;
-    for await (const entry of entries) {
-      const { name } = entry;
-      if (this.#kindOf(name) === "item") {
-        if (free) yield free;
-        free = entry;
-      } else if (name === free?.name + TAKER) {
-        // Stored data needs this: a claim without a lease would never end.
-        if (entry.lease === 0) await this.#client.deleteIf(name, entry, options);
-        else free = undefined;
-      }
-    }
-    if (free) yield free;
-  }
-
-  /**
-   * @param {string} item
-   * @param {Lease} lease
-   * @param {Options} options
-   */
-  async #claim(item, lease, options) {
-    const { maxAttempts, retryDelay } = this.#options;
-    const { given } = new Txn()
-      .ifPresent(item)
-      .ifAbsent(item + TAKER)
-      .append(item, "")
-      .get(item)
-      .put(item + TAKER, DEFAULT_HOLDER, { lease: lease.number });
-    if (maxAttempts < Infinity) {
-      const version = maxAttempts + 1;
-      given.compare.push({ key: asBytes(item), target: "version", op: "<", version });
-    }
-    const { succeeded, revision, results } = await this.#client.call("transaction", given, options);
-    if (!succeeded) return null;
-    if (lease.isLost) {
-      throw new NotExecuted("timeout", "the lease ended while an item was being claimed");
-    }
-    warnOfLoss(lease, `the claim on ${item}`);
-    const entry = new Entry(results[1].entry);
-    const isLastAttempt = entry.version > maxAttempts;
-    return watchForLoss(new Taken(lease, entry, revision, isLastAttempt ? 0 : retryDelay));
-  }
-
-  /**
-   * Moves an item whose attempts are used up, unless another worker is quicker.
-   * @param {string} item
-   * @param {Options} options
-   */
-  async #moveToDead(item, options) {
-    const entry = await this.#client.get(item, options);
-    if (!entry) return;
-    const { dead } = this.#options;
-    const removal = new Txn().ifUnchanged(item, entry.modRevision).ifAbsent(item + TAKER);
-    const queue = this.#client.queue(dead);
-    const move = removal.delete(item).otherwise();
-    if (!(await queue.put(entry.value, move, options)).succeeded) return;
-    const message = `${item} moved to the queue "${dead}" after ${entry.version - 1} attempts`;
-    warnerOf.get(this.#client)?.(message);
-  }
-
-  /** @param {string} key may belong to a queue with a longer name, such as `a/b` below `a` */
-  #kindOf(key) {
-    const match = /^\d{19}(\/taker)?$/.exec(key.slice(this.#prefix.length));
-    if (!match) return "other";
-    return match[1] ? "taker" : "item";
+  /** @param {string} text */
+  #warn(text) {
+    warnerOf.get(this.#client)?.(`a worker of the queue "${this.#name}" ${text}`);
   }
 }
 
-refuseExtraArguments(Queue, { take: 1, count: 1 });
+refuseExtraArguments(Queue, { take: 1, work: 2, items: 1 });
 
 /**
+ * Checks a queue's options, and returns those for failing items in the form of the protocol.
  * @param {string} name
  * @param {QueueOptions} options
+ * @returns {Arguments}
  */
-function checkedOptions(name, options) {
+function retriesOf(name, options) {
   checkOptions(options, ["ttl", "retryDelay", "maxAttempts", "dead"]);
-  const { ttl, retryDelay = 0, maxAttempts = Infinity } = options;
-  const dead = nameOf(options.dead ?? `${name}/dead`);
+  const { ttl, retryDelay, maxAttempts = Infinity } = options;
+  const dead = options.dead === undefined ? undefined : nameOf(options.dead);
   checkTtl(ttl);
-  if (maxAttempts !== Infinity && !(Number.isSafeInteger(maxAttempts + 1) && maxAttempts >= 1)) {
+  if (maxAttempts !== Infinity && !(Number.isSafeInteger(maxAttempts) && maxAttempts >= 1)) {
     throw new RangeError(`maxAttempts must be a whole number, 1 or more, not ${maxAttempts}`);
   }
-  if (options.dead !== undefined && options.maxAttempts === undefined) {
+  if (dead !== undefined && options.maxAttempts === undefined) {
     throw new TypeError("`dead` needs `maxAttempts`");
   }
   if (dead === name) throw new TypeError("`dead` must name another queue");
-  return { ttl, retryDelay: ttlOfDelay(retryDelay), maxAttempts, dead };
+  const limit = maxAttempts < Infinity ? { max_attempts: maxAttempts, dead } : {};
+  return { retry_delay_ms: delayMs(retryDelay), ...limit };
 }
 
-/** @param {ItemOptions} [options] */
-function checkedItemOptions(options = {}) {
-  checkOptions(options, ["deadline", "signal", "delay"]);
-  return options;
+/**
+ * @param {Arguments} row
+ * @returns {ListedItem}
+ */
+function listed({ number, state, value = new Uint8Array(), attempts = 0, error, due_ms: dueMs }) {
+  const due = dueMs ? new Date(dueMs) : null;
+  return { number, state, value, text: textOf(value), attempts, lastError: error ?? null, due };
 }

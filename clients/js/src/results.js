@@ -1,17 +1,20 @@
 // The results of transactions, and of the calls that are made of one.
 
-import { NotExecuted, Unknown } from "./errors.js";
+import { ClaimGone, Lost, NotExecuted, Unknown } from "./errors.js";
+import { ON_EXECUTED } from "./txn.js";
 import { Entry } from "./wire.js";
 
 /**
  * @import { Form } from "./errors.js"
+ * @import { Options, Store } from "./store.js"
  * @import { Committed } from "./txn.js"
  * @import { Arguments } from "./wire.js"
  */
 /**
  * @typedef {object} Fields The result of an operation has only the fields of its kind.
  * @property {ResultEntry} entry of `get`; null if the key does not exist
- * @property {number} number of `increment`; a `bigint` if a number would not be exact
+ * @property {number} number of `enqueue`, and of `increment`, where it is a `bigint` if a number
+ *   would not be exact
  * @property {number} length of `append`
  * @property {number} deleted of `delete` and `deleteRange`
  * @property {boolean} succeeded of a nested transaction
@@ -31,6 +34,47 @@ export class ResultEntry extends Entry {
 }
 
 /**
+ * Sends a transaction, and returns the result of the call that it stands for.
+ * @param {Store} client
+ * @param {Arguments} request
+ * @param {Form | undefined} form
+ * @param {Options} [options]
+ * @returns {Promise<Committed>}
+ */
+export async function transact(client, request, form, options) {
+  const ok = await client.call("transaction", request, options).catch((error) => {
+    throw lostOr(withForm(error, form));
+  });
+  notifySteps(request, ok);
+  return resultOf(ok, form);
+}
+
+/**
+ * Turns the refusal of a claim that has ended into `Lost`.
+ * @param {unknown} error
+ */
+export function lostOr(error) {
+  return error instanceof ClaimGone ? itemLost() : error;
+}
+
+export function itemLost() {
+  return new Lost("the item is not held any more: nothing was done");
+}
+
+/**
+ * Tells the items whose claims a transaction has ended.
+ * @param {Arguments} request
+ * @param {Arguments} ok
+ */
+function notifySteps({ success, failure }, { succeeded, results = [] }) {
+  for (const [index, result] of results.entries()) {
+    const step = (succeeded ? success : failure)[index];
+    if (step?.transaction) notifySteps(step.transaction, result);
+    else step?.[ON_EXECUTED]?.(result);
+  }
+}
+
+/**
  * @param {Arguments} ok a node's answer to a transaction
  * @returns {Committed}
  */
@@ -44,6 +88,7 @@ export function committed({ succeeded, revision, results }) {
  */
 function withEntries(result) {
   if (result.results) return { ...result, results: result.results.map(withEntries) };
+  if (result.item) return { ...result, number: result.item.number };
   return result.entry ? { ...result, entry: new ResultEntry(result.entry) } : result;
 }
 
@@ -90,6 +135,6 @@ export function resultOf(ok, form) {
  * @returns {Arguments}
  */
 export function resolved(ok, form) {
-  if (form === "increment") return ok.results.at(-1);
+  if (ok.item) return { ...ok, succeeded: true, number: ok.item.number };
   return ok.results ? resultOf(ok, form) : ok;
 }

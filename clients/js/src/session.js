@@ -94,6 +94,10 @@ export class Session {
     return this.#stale.store;
   }
 
+  get waits() {
+    return this.#calls.waits;
+  }
+
   /** Whether any caller waits for an answer. */
   get hasCalls() {
     return this.#calls.all().length > 0 || this.#stale.hasCalls;
@@ -296,7 +300,7 @@ export class Session {
       if (exchange.mustLeave && !calls.awaitsReply) break;
       const move = this.#planMove(exchange, socket);
       if (move) return move;
-      if (monitor.check(socket, calls.inFlight)) exchange.ping();
+      if (monitor.check(socket, calls.inFlight, !calls.waits.isEmpty)) exchange.ping();
       if (monitor.isOverdue) this.#askOtherNodes(socket, probes);
     }
     return undefined;
@@ -361,6 +365,7 @@ export class Session {
     this.connection.abort();
     this.connection = new AbortController();
     this.#calls.onDisconnect();
+    this.#calls.waits.onDisconnect(this.state === "closed");
     if (this.#exchange?.hasSessionEnded) this.#calls.expire();
     this.#exchange = undefined;
     this.#setState("connecting");

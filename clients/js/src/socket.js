@@ -84,9 +84,12 @@ export class Socket {
     this.address = address;
     this.#tokens = tokens;
     this.#judge = judge;
-    this.#socket.binaryType = "arraybuffer";
-    // Only `ws` has this event. Bun's replacement for it prints a warning instead.
-    if (!("Bun" in globalThis)) socket.on?.("unexpected-response", this.#readRefusal.bind(this));
+    // Bun's replacement for `ws` lacks this event. `ws` would copy each message to an array buffer.
+    if (socket.on && !("Bun" in globalThis)) {
+      socket.on("unexpected-response", this.#readRefusal.bind(this));
+    } else {
+      this.#socket.binaryType = "arraybuffer";
+    }
     /** @type {Promise<unknown>} Resolves once the connection has opened or failed. */
     this.settled = this.#changed.wait();
     this.#socket.onopen = () => {
@@ -279,7 +282,7 @@ export class Socket {
     }
   }
 
-  /** @param {ArrayBuffer | string} data */
+  /** @param {ArrayBuffer | Uint8Array | string} data */
   #receive(data) {
     const replies = parseReplies(data);
     if (!replies) return this.close(NOT_A_NODE);
@@ -308,13 +311,17 @@ export class Socket {
 }
 
 /**
- * @param {ArrayBuffer | string} data
+ * @param {ArrayBuffer | Uint8Array | string} data
  * @returns {Reply[] | undefined}
  */
 function parseReplies(data) {
   if (typeof data === "string") return undefined;
   try {
-    const values = decode(new Uint8Array(data));
+    // Not the `Buffer` itself: its slices would keep the whole message alive.
+    const isView = ArrayBuffer.isView(data);
+    const values = decode(
+      isView ? new Uint8Array(data.buffer, data.byteOffset, data.length) : new Uint8Array(data),
+    );
     return values.every(isReply) ? values : undefined;
   } catch {
     return undefined;
@@ -329,6 +336,7 @@ function isReply(value) {
     const texts = [error.code, error.message, error.leader?.address ?? ""];
     return texts.every((text) => typeof text === "string");
   }
+  if (typeof event?.state === "string") return true;
   if (event) return Number.isSafeInteger(event.revision) && Array.isArray(event.events);
   return isMap(ok);
 }

@@ -2,16 +2,16 @@
 
 import { expectation, onlyIf } from "./arguments.js";
 import { CALL_OPTIONS, Caller } from "./caller.js";
-import { NotExecuted, Unknown, checkNumbers, checkOptions, errorFrom } from "./errors.js";
-import { resolved, resultOf, withForm } from "./results.js";
+import { NotExecuted, Unknown, checkOptions, errorFrom, hasCode } from "./errors.js";
+import { resolved, transact, withForm } from "./results.js";
 import { refuseExtraArguments } from "./strict.js";
-import { transactWithTtl, writeWithTtl } from "./ttl.js";
-import { Txn, keysToDelete } from "./txn.js";
+import { lifetimeOf } from "./ttl.js";
+import { keysToDelete } from "./txn.js";
 import { asBytes, asField } from "./wire.js";
 
 /**
  * @import { Session } from "./session.js"
- * @import { Committed, DeletedKeys } from "./txn.js"
+ * @import { Committed, DeletedKeys, Txn } from "./txn.js"
  * @import { Arguments, Data, Entry } from "./wire.js"
  */
 /** @typedef {"linearizable" | "lease" | "stale"} Consistency */
@@ -27,7 +27,7 @@ import { asBytes, asField } from "./wire.js";
  */
 /** @typedef {Options & Lifetime} PutOptions */
 
-const INCREMENT_OPTIONS = [...CALL_OPTIONS, "ttl"];
+const TTL_OPTIONS = [...CALL_OPTIONS, "ttl"];
 const PUT_OPTIONS = [...CALL_OPTIONS, "lease", "ttl"];
 
 /** Each method checks and copies its arguments before it returns. */
@@ -49,12 +49,9 @@ export class Store extends Caller {
    */
   async put(key, value, options = {}) {
     checkOptions(options, PUT_OPTIONS);
-    checkNumbers(options, "lease", "ttl");
-    if (options.ttl !== undefined) {
-      return writeWithTtl(this, options, (leased) => this.put(key, value, leased));
-    }
-    const { lease, deadline = this.deadline, signal } = options;
-    const args = { key: asField(key), value: asField(value), lease: lease || undefined };
+    const { deadline = this.deadline, signal } = options;
+    const { lease, ttl_ms } = lifetimeOf(options);
+    const args = { key: asField(key), value: asField(value), lease, ttl_ms };
     return (await this.#session.call("put", args, deadline, signal)).revision;
   }
 
@@ -74,23 +71,38 @@ export class Store extends Caller {
    * Adds to a decimal number.
    * @param {Data} key
    * @param {number | bigint} [by]
-   * @param {Options & {ttl?: number}} [options] if this call creates the key, the key is deleted
+   * @param {Options & {ttl?: number}} [options] if the key has no expiry yet, it is deleted
    *   after `ttl` milliseconds
    * @returns {Promise<number | bigint>} the sum; a `bigint` if a number would not be exact
    */
   async increment(key, by = 1, options = {}) {
-    checkOptions(options, INCREMENT_OPTIONS);
-    checkNumbers(options, "ttl");
-    const { ttl, deadline = this.deadline, signal } = options;
-    if (ttl === undefined) {
-      const args = { key: asField(key), by };
-      return (await this.#session.call("increment", args, deadline, signal)).number;
-    }
-    const { results } = await transactWithTtl(this, options, (lease) => {
-      const create = new Txn().ifAbsent(key).put(key, "0", { lease }).increment(key, by);
-      return create.otherwise().increment(key, by).given;
-    }).catch((error) => Promise.reject(withForm(error, "increment")));
-    return results[results.length - 1].number;
+    checkOptions(options, TTL_OPTIONS);
+    const { deadline = this.deadline, signal } = options;
+    const args = { key: asField(key), by, ttl_ms: lifetimeOf(options).ttl_ms };
+    return (await this.#session.call("increment", args, deadline, signal)).number;
+  }
+
+  /**
+   * The milliseconds until a key expires: `Infinity` if it never does, and null if it is absent.
+   * @param {Data} key
+   * @param {Options} [options]
+   * @returns {Promise<number | null>}
+   */
+  async ttl(key, options) {
+    const lease = await unlessAbsent(this.call("ttl", { key: asField(key) }, options));
+    return lease && (lease.left_ms ?? Infinity);
+  }
+
+  /**
+   * Starts a key's time to live again, and returns whether the key exists.
+   * @param {Data} key
+   * @param {Options & {ttl?: number}} [options] by default, the key keeps the `ttl` that it has
+   */
+  async touch(key, options = {}) {
+    checkOptions(options, TTL_OPTIONS);
+    const { deadline, signal } = options;
+    const args = { key: asField(key), ttl_ms: lifetimeOf(options).ttl_ms };
+    return (await unlessAbsent(this.call("touch", args, { deadline, signal }))) !== null;
   }
 
   /**
@@ -123,13 +135,11 @@ export class Store extends Caller {
    */
   async putIf(key, value, expect, options = {}) {
     checkOptions(options, PUT_OPTIONS);
-    checkNumbers(options, "lease", "ttl");
-    const { lease, ttl, ...rest } = options;
-    if (ttl !== undefined) {
-      return writeWithTtl(this, options, (leased) => this.putIf(key, value, expect, leased));
-    }
-    if (!lease) return this.#swap(key, expect, asBytes(value), rest);
-    const txn = onlyIf(key, expect).put(key, value, { lease }).otherwise();
+    const { deadline, signal, ...lifetime } = options;
+    const { lease, ttl_ms } = lifetimeOf(lifetime);
+    const rest = { deadline, signal };
+    if (!lease && !ttl_ms) return this.#swap(key, expect, asBytes(value), rest);
+    const txn = onlyIf(key, expect).put(key, value, lifetime).otherwise();
     return (await this.transaction(txn, rest)).succeeded;
   }
 
@@ -151,12 +161,7 @@ export class Store extends Caller {
    * @returns {Promise<Committed>}
    */
   async transaction(txn, options) {
-    const form = txn.hasOtherwise ? undefined : "transaction";
-    try {
-      return resultOf(await this.call("transaction", txn.given, options), form);
-    } catch (error) {
-      throw withForm(error, form);
-    }
+    return transact(this, txn.given, txn.hasOtherwise ? undefined : "transaction", options);
   }
 
   /**
@@ -213,5 +218,10 @@ export class Store extends Caller {
   }
 }
 
+/** @param {Promise<Arguments>} answer */
+function unlessAbsent(answer) {
+  return answer.catch((error) => (hasCode(error, "not_found") ? null : Promise.reject(error)));
+}
+
 refuseExtraArguments(Caller, { call: 3, get: 2 });
-refuseExtraArguments(Store, { put: 3, increment: 3, putIf: 4, resolve: 2 });
+refuseExtraArguments(Store, { put: 3, increment: 3, touch: 2, putIf: 4, resolve: 2 });

@@ -2,124 +2,202 @@
 
 import { CALL_OPTIONS } from "./caller.js";
 import { dismiss } from "./calls.js";
-import { Lost, checkOptions } from "./errors.js";
-import { RELEASE_WAIT_MS } from "./lease.js";
-import { sessionOf } from "./list.js";
+import { ClaimGone, Unknown, checkOptions, hasCode, isTemporary } from "./errors.js";
+import { Lease, RELEASE_WAIT_MS } from "./lease.js";
 import { Lock } from "./lock.js";
-import { expectEnd } from "./loss.js";
+import { expectEnd, warnOfLoss, warnerOf } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
+import { itemLost, lostOr, transact } from "./results.js";
 import { refuseExtraArguments } from "./strict.js";
-import { transactWithTtl, ttlOfDelay } from "./ttl.js";
-import { Txn } from "./txn.js";
+import { delayMs } from "./ttl.js";
+import { ACKNOWLEDGEMENT, ON_EXECUTED } from "./txn.js";
 import { waitAtMost } from "./waiting.js";
-import { asBytes } from "./wire.js";
+import { jsonOf, textOf } from "./wire.js";
 
 /**
- * @import { Lease } from "./lease.js"
  * @import { Options } from "./store.js"
- * @import { Committed } from "./txn.js"
- * @import { Entry } from "./wire.js"
+ * @import { Committed, Txn } from "./txn.js"
+ * @import { Arguments } from "./wire.js"
  */
 
-export const NUMBER_DIGITS = 19;
-export const TAKER = "/taker";
-/** The value of a claim that only makes its item wait. */
-export const DELAYED = "delayed";
+const NUMBER_DIGITS = 19;
+/** Nodes keep no more of an error. */
+const ERROR_CHARS = 512;
 
 /** An item that this program has taken. It returns to the queue unless it is acknowledged. */
 export class Taken extends Lock {
-  #retryDelay;
-  /** @type {Promise<void> | undefined} */
+  /** The queue's name, the item's number and the fence. */
+  #claim;
+  #retries;
+  /** @type {Promise<void> | true | undefined} Set once the program has let go of the item. */
   #ending;
+  /** An acknowledgement may have been executed, so a claim that is gone need not be lost. */
+  #isInDoubt = false;
 
   /**
    * @param {Lease} lease
-   * @param {Entry} entry
-   * @param {number} fence
-   * @param {number} [retryDelay]
+   * @param {string} queue
+   * @param {Arguments} row the item as the node sends it
+   * @param {Arguments} retries the queue's options in the form of the protocol
    */
-  constructor(lease, entry, fence, retryDelay = 0) {
-    super(lease, asBytes(entry.name + TAKER), fence);
-    this.#retryDelay = retryDelay;
-    this.entry = entry;
-    /** How often the item has been taken, including this time. */
-    this.attempts = entry.version - 1;
-    /** The number that `Queue.put` returned. */
-    this.number = Number(entry.name.slice(-NUMBER_DIGITS));
-  }
-
-  /** @returns {Uint8Array} */
-  get value() {
-    return this.entry.value;
+  constructor(lease, queue, { number, fence, value, attempts, error }, retries) {
+    const key = `queue/${queue}/${String(number).padStart(NUMBER_DIGITS, "0")}`;
+    super(lease, `${key}/taker`, fence);
+    this.#claim = { queue, number, fence };
+    this.#retries = retries;
+    /** @type {number} The number that `Queue.put` returned. */
+    this.number = number;
+    /** @type {Uint8Array} */
+    this.value = value ?? new Uint8Array();
+    /** @type {number} How often the item has been taken, including this time. */
+    this.attempts = attempts;
+    /** @type {string | null} Why an earlier attempt failed. */
+    this.lastError = error ?? null;
+    warnOfLoss(lease, `the claim on ${key}`);
   }
 
   get text() {
-    return this.entry.text;
+    return textOf(this.value);
   }
 
   json() {
-    return this.entry.json();
+    return jsonOf(this.value);
   }
 
   /**
    * Removes the item and executes the transaction, both or neither. Throws `Lost` if the claim has
-   * ended. After any error the item is either done or back in the queue.
-   * @param {Txn} [txn] the item is removed even if its conditions are false
+   * ended. A false condition gives the item back, and ends as in `Client.transaction`.
+   * After any error the item is either done or back in the queue.
+   * @param {Txn} [txn]
    * @param {Options} [options]
    * @returns {Promise<Committed>}
    */
-  async acknowledge(txn = new Txn(), options = {}) {
-    checkOptions(options, CALL_OPTIONS);
-    const reportLoss = expectEnd(this.lease);
-    const wasReleased = this.signal.aborted;
-    let isDone = false;
+  async acknowledge(txn, options) {
+    if (options !== undefined) checkOptions(options, CALL_OPTIONS);
     try {
-      const both = new Txn().delete(this.entry.key).delete(this.key).transaction(txn);
-      const { revision, results: [, , inner] } = await this.transaction(both, options);
-      isDone = true;
-      return { succeeded: inner.succeeded, revision, results: inner.results };
+      if (txn) {
+        const { succeeded, revision, results } = await Taken.remove(this, txn, [], options);
+        return { succeeded, revision, results: results.slice(0, -1) };
+      }
+      if (this.isLost) throw itemLost();
+      const { revision } = await this.lease.client.call("queue_acknowledge", this.#claim, options);
+      this.#onEnded();
+      return { succeeded: true, revision, results: [] };
     } catch (error) {
-      if (error instanceof Lost && !wasReleased) reportLoss();
-      throw error;
-    } finally {
-      await this.release(isDone ? { delay: 0 } : {});
-      // The claim is gone because this call has deleted it.
-      if (isDone) this.wasLost = false;
+      this.#isInDoubt ||= error instanceof Unknown;
+      await this.release({ error });
+      throw lostOr(error);
     }
   }
 
   /**
+   * Sends the steps of a transaction, then the removal of an item, then further steps. After an
+   * error, the program may still have the item. `Queue.work` calls this.
+   * @param {Taken} item
+   * @param {Txn} txn
+   * @param {Arguments[]} further
+   * @param {Options} [options]
+   */
+  static async remove(item, txn, further, options) {
+    if (item.isLost) throw itemLost();
+    const { compare, success, failure } = txn.given;
+    // A step of the claim in each branch makes sure that neither runs after a loss.
+    const givingBack = {
+      queue_give_back: { ...item.#claim, ...item.#retries, error: "a condition is false" },
+      [ON_EXECUTED]: (/** @type {Arguments} */ result) => item.#onGivenBack(result),
+    };
+    const request = {
+      compare,
+      success: [...success, item[ACKNOWLEDGEMENT](), ...further],
+      failure: compare.length > 0 ? [...failure, givingBack] : [],
+    };
+    const form = txn.hasOtherwise ? undefined : "transaction";
+    return transact(item.lease.client, request, form, options).catch((error) => {
+      item.#isInDoubt ||= error instanceof Unknown;
+      throw error;
+    });
+  }
+
+  /**
+   * Whether the program has acknowledged an item or given it back. `Queue.work` calls this.
+   * @param {Taken} item
+   */
+  static hasEnded(item) {
+    return item.#ending !== undefined;
+  }
+
+  /** @returns {Arguments} */
+  [ACKNOWLEDGEMENT]() {
+    return { queue_acknowledge: this.#claim, [ON_EXECUTED]: () => this.#onEnded() };
+  }
+
+  /**
    * Gives the item back, unless it was acknowledged. It is safe to call this twice.
-   * @param {{delay?: number}} [options] how many milliseconds pass before it can be taken again;
-   *   by default, the queue's `retryDelay`
+   * @param {{delay?: number, error?: unknown}} [options] `delay` is how many milliseconds pass
+   *   before it can be taken again; by default, the queue's `retryDelay`. `error` is kept with it
    */
   async release(options = {}) {
-    checkOptions(options, ["delay"]);
-    const ttl = ttlOfDelay(options.delay ?? this.#retryDelay);
-    this.#ending ??= ttl === 0 || this.isLost ? super.release() : this.#releaseWithDelay(ttl);
+    checkOptions(options, ["delay", "error"]);
+    const delay = delayMs(options.delay) ?? this.#retries.retry_delay_ms;
+    const error = options.error === undefined ? undefined : describe(options.error);
+    this.#ending ??= this.#giveBack({ ...this.#retries, retry_delay_ms: delay, error });
     await this.#ending;
   }
 
-  /** @param {number} ttl */
-  async #releaseWithDelay(ttl) {
-    const reportLoss = expectEnd(this.lease);
-    // Overwriting the claim would keep its `createRevision`, and so this worker's fence, valid.
-    const replaceClaim = (/** @type {number} */ lease) => {
-      return new Txn().ifHeld(this).delete(this.key).put(this.key, DELAYED, { lease }).given;
+  /** Gives the item back at once, and does not count this attempt. */
+  async releaseUntried() {
+    this.#ending ??= this.#giveBack({ untried: true });
+    await this.#ending;
+  }
+
+  /** @param {Arguments} args */
+  #giveBack(args) {
+    const { lease } = this;
+    const reportLoss = expectEnd(lease);
+    const onLoss = () => {
+      this.wasLost = !this.#isInDoubt;
+      if (this.wasLost) reportLoss();
     };
-    /** @type {boolean | undefined} */
-    let wasHeld;
-    // Writes keep their order, so the release follows the delay, also after an outage.
-    const { client } = this.lease;
-    const delay = () => transactWithTtl(client, { ttl, deadline: Infinity }, replaceClaim);
-    const delaying = (sessionOf.get(client)?.blocks?.outside(delay) ?? delay())
-      .then(({ succeeded }) => (wasHeld = succeeded), dismiss);
-    const limitMs = Math.min(this.lease.ttl, RELEASE_WAIT_MS);
-    await Promise.all([waitAtMost(limitMs, delaying), super.release()]);
-    this.wasLost = wasHeld === false;
-    if (this.wasLost) reportLoss();
+    if (this.isLost) onLoss();
+    // There is no deadline: a claim does not expire in an outage.
+    const request = { ...this.#claim, ...args };
+    const answer = lease.client.call("queue_give_back", request, { deadline: Infinity });
+    Lease.endWithClaim(lease);
+    const ending = answer.then((result) => this.#onGivenBack(result), (error) => {
+      if (error instanceof ClaimGone) return this.wasLost ? undefined : onLoss();
+      if (isTemporary(dismiss(error)) || hasCode(error, "closed")) return undefined;
+      return this.#warn(`returns only after its ttl: ${error}`);
+    });
+    return waitAtMost(Math.min(lease.ttl, RELEASE_WAIT_MS), ending);
+  }
+
+  /** @param {Arguments} result */
+  #onGivenBack({ dead }) {
+    this.#onEnded();
+    if (dead) this.#warn(`moved to the queue for dead items after ${this.attempts} attempts`);
+  }
+
+  #onEnded() {
+    this.#ending ??= true;
+    expectEnd(this.lease);
+    Lease.endWithClaim(this.lease);
+  }
+
+  /** @param {string} text */
+  #warn(text) {
+    const { queue, number } = this.#claim;
+    warnerOf.get(this.lease.client)?.(`item ${number} of the queue "${queue}" ${text}`);
   }
 }
 
-refuseExtraArguments(Taken, { acknowledge: 2, release: 1 });
+/** @param {unknown} error */
+function describe(error) {
+  try {
+    return String(error).slice(0, ERROR_CHARS).toWellFormed();
+  } catch {
+    return "an error without a text";
+  }
+}
+
+refuseExtraArguments(Taken, { release: 1 });
 addDisposeFallback(Taken.prototype, Taken.prototype.release);

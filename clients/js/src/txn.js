@@ -2,13 +2,21 @@
 
 import { checkNumbers, checkOptions } from "./errors.js";
 import { checkCount, refuseExtraArguments } from "./strict.js";
-import { asBytes } from "./wire.js";
+import { delayMs, lifetimeOf } from "./ttl.js";
+import { asBytes, nameOf } from "./wire.js";
+
+/** The key of a step's callback, which gets the step's result. It is not sent. */
+export const ON_EXECUTED = Symbol.for("quorate.onExecuted");
+/** The key of the method with which an item makes the step that removes it. */
+export const ACKNOWLEDGEMENT = Symbol.for("quorate.acknowledgement");
 
 /** Texts such as `$1,000`, for which nobody expects byte order. An empty one is an unset amount. */
 const LIKE_A_NUMBER = /^[^\p{L}\d]*(\d[\d .,_']*(e[+-]?\d+)?[^\p{L}\d]*)?$/iu;
 
 /**
  * @import { Result } from "./results.js"
+ * @import { Lifetime } from "./store.js"
+ * @import { Taken } from "./taken.js"
  * @import { Arguments, Data, Keys } from "./wire.js"
  */
 /**
@@ -193,13 +201,11 @@ export class Txn {
    * Sets a key.
    * @param {Data} key
    * @param {Data} value
-   * @param {{lease?: number}} [options]
+   * @param {Lifetime} [options]
    */
   put(key, value, options = {}) {
-    checkOptions(options, ["lease"]);
-    checkNumbers(options, "lease");
-    const lease = options.lease || undefined;
-    return this.#add("put", { key: asBytes(key), value: asBytes(value), lease });
+    checkOptions(options, ["lease", "ttl"]);
+    return this.#add("put", { key: asBytes(key), value: asBytes(value), ...lifetimeOf(options) });
   }
 
   /**
@@ -215,9 +221,33 @@ export class Txn {
    * Adds to a decimal number.
    * @param {Data} key
    * @param {number | bigint} [by]
+   * @param {{ttl?: number}} [options] if the key has no expiry yet, it is deleted after `ttl` ms
    */
-  increment(key, by = 1) {
-    return this.#add("increment", { key: asBytes(key), by });
+  increment(key, by = 1, options = {}) {
+    checkOptions(options, ["ttl"]);
+    return this.#add("increment", { key: asBytes(key), by, ttl_ms: lifetimeOf(options).ttl_ms });
+  }
+
+  /**
+   * Appends an item to a queue.
+   * @param {Data} queue its name
+   * @param {Data} value
+   * @param {{delay?: number}} [options] nobody takes the item for `delay` milliseconds
+   */
+  enqueue(queue, value, options = {}) {
+    checkOptions(options, ["delay"]);
+    const args = { queue: nameOf(queue), value: asBytes(value), delay_ms: delayMs(options.delay) };
+    return this.#add("queue_put", args);
+  }
+
+  /**
+   * Removes an item that this program has taken. If its claim has ended, the whole transaction
+   * throws `Lost`. If this step does not run, the program still has the item.
+   * @param {Taken} item
+   */
+  acknowledge(item) {
+    this.#branch.push(item[ACKNOWLEDGEMENT]());
+    return this;
   }
 
   /**
@@ -253,4 +283,4 @@ export class Txn {
   }
 }
 
-refuseExtraArguments(Txn, { ifValue: 3, put: 3, increment: 2 });
+refuseExtraArguments(Txn, { ifValue: 3, put: 3, increment: 3, enqueue: 3 });

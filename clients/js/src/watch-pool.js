@@ -40,12 +40,13 @@ export class WatchPool {
    * @param {Session} session
    * @param {Dial} dial
    * @param {AbortSignal} closed aborted when the client is closed
-   * @param {(message: string) => void} log
+   * @param {Record<"log" | "warn", (message: string) => void>} logger
    */
-  constructor(sessionRoute, session, dial, closed, log) {
+  constructor(sessionRoute, session, dial, closed, { log, warn }) {
     this.scout = session.scout;
     this.#session = session;
     this.log = log;
+    this.warn = warn;
     this.#sessionRoute = sessionRoute;
     this.#dial = dial;
     this.closed = closed;

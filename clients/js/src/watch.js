@@ -32,6 +32,8 @@ const BUFFER_BYTES = 16 << 20;
 const ENTRY_OVERHEAD_BYTES = 512;
 /** Refusals that pass with time. */
 const TEMPORARY_CODES = ["overloaded", "no_leader", "not_leader", "timeout", "internal"];
+/** How a node names the setting whose limit it has reached. */
+const LIMIT = /\((limits|runtime)\.\w+\)/;
 
 export class Watch {
   /** The first revision not yet received; 0 until a watch "from now" has started. */
@@ -50,13 +52,14 @@ export class Watch {
   #bufferedBytes = 0;
   #received = new Wakeup();
   #isAccepted = false;
+  #hasWarnedOfLimit = false;
   #accepted = new Wakeup();
   #drained = new Wakeup();
   #ended = new AbortController();
   #subscription = new AbortController();
   /** @type {(() => void)[]} */
   #cleanups = [];
-  /** @type {Map<string, unknown>} How each node has failed since the watch last advanced. */
+  /** @type {Map<string, Error>} How each node has failed since the watch last advanced. */
   #failures = new Map();
   #lastProblem = "the cluster is slow to answer";
 
@@ -204,6 +207,7 @@ export class Watch {
   #advance(revision, events) {
     this.#route.succeeded();
     this.#failures.clear();
+    this.#hasWarnedOfLimit = false;
     if (revision + 1 >= this.nextRevision) this.confirmedAt = performance.now();
     if (revision < this.nextRevision) return;
     for (const { kind, entry, previous } of events) {
@@ -242,6 +246,19 @@ export class Watch {
     const compacted = failures.filter((failure) => failure instanceof Compacted);
     if (compacted.length > 0) this.end(compacted.sort((a, b) => b.revision - a.revision)[0]);
     else if (failures.every((failure) => hasCode(failure, "unsupported"))) this.end(error);
+    else this.#reportLimit(failures);
+  }
+
+  /**
+   * A limit may last for good. So it ends a watch that has not begun, and one that has warns.
+   * @param {Error[]} failures
+   */
+  #reportLimit(failures) {
+    const limit = failures.find(({ message }) => LIMIT.test(message));
+    if (!limit) return;
+    if (!this.#isAccepted) this.end(new NotExecuted("too_large", `cannot watch: ${limit.message}`));
+    else if (!this.#hasWarnedOfLimit) this.#pool.warn(`a watch cannot go on yet: ${limit.message}`);
+    this.#hasWarnedOfLimit = true;
   }
 }
 

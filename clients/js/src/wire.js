@@ -39,6 +39,34 @@ export function asField(data) {
   return isBytes(data) ? data : asBytes(data);
 }
 
+/**
+ * The name of a lock, an election or a queue. Bytes, such as `entry.key`, mean the same as their
+ * text, and so does a number.
+ * @param {unknown} name
+ */
+export function nameOf(name) {
+  if (["string", "number", "bigint"].includes(typeof name)) return String(name);
+  if (!isBytes(name)) throw new TypeError(`a name must be text, not ${typeof name}`);
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(name);
+  } catch {
+    throw new TypeError("a name must be text, but these bytes are not UTF-8");
+  }
+}
+
+/** @param {Uint8Array} bytes */
+export function textOf(bytes) {
+  return decoder.decode(bytes);
+}
+
+/**
+ * @param {Uint8Array} bytes
+ * @returns {any}
+ */
+export function jsonOf(bytes) {
+  return JSON.parse(textOf(bytes).replace(/^\uFEFF/, ""));
+}
+
 /** A key and its value at some revision. */
 export class Entry {
   /** @param {Record<string, any>} row */
@@ -59,12 +87,12 @@ export class Entry {
 
   /** The key as text. */
   get name() {
-    return decoder.decode(this.key);
+    return textOf(this.key);
   }
 
   /** The value as text. */
   get text() {
-    return decoder.decode(this.value);
+    return textOf(this.value);
   }
 
   /**
@@ -72,7 +100,7 @@ export class Entry {
    * @returns {any}
    */
   json() {
-    return JSON.parse(this.text.replace(/^\uFEFF/, ""));
+    return jsonOf(this.value);
   }
 
   /** A plain object. Key and value are text if they are UTF-8, and arrays of bytes if not. */

@@ -7,9 +7,9 @@ import { runInNewContext } from "node:vm";
 
 import { decode } from "../src/decode.js";
 import { Utf8, encode } from "../src/encode.js";
-import { Lost, NotExecuted, Txn, connect } from "../src/index.js";
+import { Lost, NotExecuted, Txn } from "../src/index.js";
 import { leasesOf } from "../src/lease.js";
-import { collect, eventually, mockNode, setUp, together, watchCount } from "./support.js";
+import { collect, eventually, scripted, setUp, together, watchCount } from "./support.js";
 
 test("a watch begins at the call, and `return` ends it at any time", async (t) => {
   const { cluster, db } = await setUp(t);
@@ -105,13 +105,6 @@ test("a lost item wakes a worker, and an outage is not an empty queue", async (t
   await Promise.all([assert.rejects(queue.take(), { code: "closed" }), db.close()]);
 });
 
-test("an unknown outcome of a queue's counter adds no item", async (t) => {
-  const error = { code: "internal", message: "" };
-  const db = await connect(await mockNode(t, ({ increment }) => increment && { error }));
-  t.after(() => db.close());
-  await assert.rejects(db.queue("q").put("job"), NotExecuted);
-});
-
 test("a deposed leader is stopped, and a candidate that gives up leaves", async (t) => {
   const { db } = await setUp(t);
   const election = db.election("e");
@@ -160,15 +153,13 @@ test("a key with a ttl has one lease, however often it is written", async (t) =>
   assert.deepEqual(await leases(), []);
 });
 
-test("a ttl works at a node that cannot end empty leases", async (t) => {
-  let revoked = 0;
-  const db = await connect(await mockNode(t, (op) => {
-    if (op.lease_revoke) revoked += 1;
-    if (op.lease_end_when_empty) return { error: { code: "unsupported", message: "" } };
-    return op.hello ? undefined : { ok: { revision: 5, succeeded: false } };
-  }));
-  t.after(() => db.close());
-  assert.equal(await db.put("a", "1", { ttl: 600_000 }), 5);
-  assert.equal(await db.putIf("a", "1", null, { ttl: 600_000 }), false);
-  await eventually(() => revoked === 1);
+test("each write with a ttl is one request", async (t) => {
+  const { db, all } = await scripted(t, () => false);
+  const ttl = 600_000;
+  await db.put("a", "", { ttl });
+  await db.putIf("b", "", null, { ttl });
+  await db.increment("c", 1, { ttl });
+  await db.touch("a");
+  await db.status();
+  assert.equal(all("status")[0].id - all("put")[0].id, 4);
 });

@@ -67,7 +67,7 @@ async function leases(direct, recipe, count) {
 
 for (const [recipe, acquire] of Object.entries(RECIPES)) {
   test(`${recipe}: a write that arrives last leaves the retry alone`, async (t) => {
-    const word = recipe === "queue" ? "/taker" : "contender";
+    const word = recipe === "queue" ? "queue_take" : "contender";
     const { db, direct, detour } = await throughDetour(t, word);
     const stop = new AbortController();
     const first = assert.rejects(acquire(db, stop.signal));
@@ -82,7 +82,8 @@ for (const [recipe, acquire] of Object.entries(RECIPES)) {
   });
 
   test(`${recipe}: a write that arrived first is undone alone`, async (t) => {
-    const { db, direct, detour } = await throughDetour(t, "lease_revoke");
+    const undoing = recipe === "queue" ? "queue_give_back" : "lease_revoke";
+    const { db, direct, detour } = await throughDetour(t, undoing);
     const first = await acquire(db);
     first.release();
     await eventually(() => detour.held);

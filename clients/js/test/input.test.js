@@ -74,7 +74,7 @@ test("text comes back unchanged, and bad text or options write nothing", async (
   await assert.rejects(db.put("a", "", 1000), /options/);
   await assert.rejects(db.putIf("a", "", null, { lease: 5 }), /lease/);
   await assert.rejects(db.lock("a", () => {}, { timeout: 5 }), /timeout/);
-  assert.throws(() => new Txn().put("a", "", { ttl: 1000 }), /ttl/);
+  assert.throws(() => new Txn().put("a", "", { tll: 1000 }), /tll/);
   assert.deepEqual(await collect(db.scan({ prefix: "" })), []);
   await db.put("\uFEFF🔑", "\uFEFF[1]");
   const entry = await db.get("\uFEFF🔑");

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { Lost, connect } from "../src/index.js";
-import { eventually, mockNode, setUp, together, watchCount } from "./support.js";
+import { eventually, setUp, together, watchCount } from "./support.js";
 
 const TIMEOUT = { name: "TimeoutError" };
 /** So long that no place leaves the line by expiring. */
@@ -81,8 +81,8 @@ test("waiting outlasts an outage, and a wait that ends in it leaves no place", a
   await lineHas(db, 0);
 });
 
-test("500 waiters take turns in order over a few connections", async (t) => {
-  const { db } = await setUp(t, { config: "[limits]\nconnections_per_address = 8" });
+test("500 waiters take turns in order over one connection", async (t) => {
+  const { db } = await setUp(t, { config: "[limits]\nconnections_per_address = 1" });
   const signal = AbortSignal.timeout(ttl);
   const turns = [];
   const work = async ({ fence }) => {
@@ -96,7 +96,7 @@ test("500 waiters take turns in order over a few connections", async (t) => {
   assert.equal(getEventListeners(signal, "abort").length, 0);
 });
 
-test("waiters move their watches to a new leader", async (t) => {
+test("waiters move their waits to a new leader", async (t) => {
   const { cluster, db } = await setUp(t, { nodes: 3 });
   let waiters;
   await db.lock("job", async () => {
@@ -140,31 +140,6 @@ test("renewals leave no listeners behind", async (t) => {
   const { mock } = t.mock.method(db, "call");
   await eventually(() => mock.callCount() >= 2);
   assert.equal(getEventListeners(lease.signal, "abort").length, 1);
-});
-
-// A mock, because nodes refuse to store such a place.
-test("a place without a lease is deleted, and other keys are left alone", async (t) => {
-  const names = ["not-a-place-here", "0000000000000000", "0000000000000005", "0000000000000009"];
-  let entries = names.map((name, index) => ({
-    key: Buffer.from(`lock/job/${name}`),
-    value: Buffer.from("holder"),
-    create_revision: index + 1,
-    mod_revision: index + 1,
-    lease: index === 3 ? 9 : 0,
-  }));
-  const triedLeases = [];
-  const db = await connect(await mockNode(t, ({ hello, transaction, compare_and_swap: swap }) => {
-    if (transaction) {
-      triedLeases.push(transaction.success[0].put.lease);
-      return { error: { code: "not_found", message: "no such lease" } };
-    }
-    if (swap) entries = entries.filter(({ key }) => !key.equals(swap.key));
-    return hello ? undefined : { ok: { lease: 9, revision: 4, entries } };
-  }));
-  t.after(() => db.close());
-  assert.equal(await db.lock("job", () => "ran", { wait: 0 }), "ran");
-  assert.deepEqual(triedLeases, [5]);
-  assert.deepEqual(entries.map((entry) => entry.create_revision), [1, 4]);
 });
 
 test("`release` records whether a leadership or an item had been lost", async (t) => {

@@ -22,7 +22,7 @@ test("each loss is one warning, and a release is none", async (t) => {
   for (const [subject, take] of [
     [/^lease \d+/, () => db.lease({ ttl: 6000 })],
     [/^election "e"/, () => db.election("e").campaign("me")],
-    [/^the claim on queue\/q\//, () => db.queue("q").take()],
+    [/^the claim on queue\/q\//, () => db.queue("q", { retryDelay: 0 }).take()],
   ]) {
     await (await take()).release();
     const held = await take();

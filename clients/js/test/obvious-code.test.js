@@ -63,12 +63,7 @@ test("work that outlives its lock's function writes, unless the lock was lost", 
 
 for (const [code, kind] of [["overloaded", Lost], ["timeout", Unknown]]) {
   test(`a write that met ${code} is not sent again once its lock is lost`, async (t) => {
-    const { db, all, nth } = await scripted(t, ({ name, ok }) => {
-      if (name !== "range" && name !== "put") return name === "append" || name === "watch";
-      const place = { ...all("put")[0].args, create_revision: 1 };
-      ok({ revision: 1, entries: [place] });
-      return true;
-    });
+    const { db, all, nth } = await scripted(t, ({ name }) => name === "append");
     let writing;
     await assert.rejects(db.lock("a", async (lock) => {
       writing = db.append("a", "").catch((error) => error);
@@ -130,7 +125,7 @@ test("a failed condition throws, unless the transaction has `otherwise`", async 
     }
   });
   assert.equal(await db.putIf("ann", "", null, { ttl }), false);
-  assert.deepEqual(await names(db), ["ann", "queue/a"]);
+  assert.deepEqual(await names(db), ["ann"]);
 });
 
 test("every method refuses an extra argument", async () => {
@@ -145,7 +140,7 @@ test("every method refuses an extra argument", async () => {
       }
     }
   }
-  assert.throws(() => new Txn().increment("a", 1, { ttl }), /Txn.increment takes at most 2/);
+  assert.throws(() => new Txn().append("a", "", { ttl }), /Txn.append takes at most 2/);
   assert.throws(() => new Txn({}), /takes at most/);
   await assert.rejects(startCluster({ node: 3 }), /unknown option node/);
 });
@@ -164,6 +159,9 @@ test("an option that would be dropped is refused before anything is sent", async
       () => db.scan({ prefix: "a", revision: missing }).next(),
       () => db.watch({ prefix: "a", fromRevision: missing }),
       () => new Txn().put("a", "", { lease: missing }),
+      () => new Txn().put("a", "", { ttl: missing }),
+      () => new Txn().increment("a", 1, { ttl: missing }),
+      () => db.touch("a", { ttl: missing }),
       () => new Txn().ifUnchanged("a", missing),
     ]) await assert.rejects(async () => call(), TypeError, String(call));
   }

@@ -4,20 +4,23 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Client, Entry, Txn, Unknown, connect } from "../src/index.js";
+import { sessionOf } from "../src/list.js";
 import { eventually, scripted, setUp, together } from "./support.js";
 
 const ttl = 600_000;
 const SHORT = { code: "insufficient_balance", mayRetry: false };
+const WRITES = ["increment", "queue_put", "queue_take", "transaction"];
 const codeOf = (error) => error.code;
 const leaseCount = async (db) => (await db.call("leases", {})).leases.length;
 
-/** Aborts a call right after its next transaction has been sent, and returns its error. */
+/** Aborts a call right after its next write has been sent, and returns its error. */
 async function abortAfterSending(t, db, start) {
   const stop = new AbortController();
-  const call = db.call.bind(db);
-  const { mock } = t.mock.method(db, "call", (name, ...rest) => {
+  const session = sessionOf.get(db);
+  const call = session.call.bind(session);
+  const { mock } = t.mock.method(session, "call", (name, ...rest) => {
     const answer = call(name, ...rest);
-    if (name === "transaction") queueMicrotask(() => stop.abort());
+    if (WRITES.includes(name)) queueMicrotask(() => stop.abort());
     return answer;
   });
   const error = await start({ signal: stop.signal }).then(assert.fail, (reason) => reason);
@@ -74,6 +77,7 @@ for (const asker of ["the same client", "another client"]) {
       const { number } = await resolve((options) => db.increment("ann", 3, { ...options, ttl }));
       assert.equal(number, sum);
     }
+    assert.equal((await resolve((options) => db.queue("q").put("job", options))).number, 1);
     const pay = (txn) => resolve((options) => db.spend("ann", 4, txn, options));
     assert.equal((await pay(new Txn())).succeeded, true);
     await assert.rejects(pay(new Txn()), SHORT);
@@ -119,7 +123,7 @@ test("wrong options of a queue are refused before anything is written", async (t
     assert.throws(() => db.queue("a", options), /dead|maxAttempts|delay/);
   }
   await assert.rejects(db.queue("a").put("job", { delay: NaN }), /delay/);
-  assert.deepEqual(all("increment"), []);
+  assert.deepEqual(all("queue_put"), []);
 });
 
 test("an item that is given back waits, and its worker has lost nothing", async (t) => {
@@ -137,7 +141,7 @@ test("an item that is given back waits, and its worker has lost nothing", async 
     assert.deepEqual([item.wasLost, await queue.take({ wait: 0 })], [false, null]);
     assert.equal((await db.transaction(new Txn().ifHeld(item).otherwise())).succeeded, false);
   }
-  assert.deepEqual([await leaseCount(db), lines.filter((line) => /lost/.test(line))], [2, []]);
+  assert.deepEqual([await leaseCount(db), lines.filter((line) => /lost/.test(line))], [0, []]);
 });
 
 test("a delay that was asked for in an outage holds after it", async (t) => {
@@ -148,23 +152,23 @@ test("a delay that was asked for in an outage holds after it", async (t) => {
   await cluster.kill(1);
   await item.release({ delay: ttl / 2 });
   await cluster.start(1);
-  await eventually(async () => (await db.get(item.key)).lease !== item.lease.number);
+  await eventually(async () => (await queue.counts()).delayed === 1);
   assert.equal(await queue.take({ wait: 0 }), null);
 });
 
-test("a take that is given up returns its item without the delay", async (t) => {
+test("a take that is given up returns its item without a delay or an attempt", async (t) => {
   const { db } = await setUp(t);
   const queue = db.queue("q", { ttl, retryDelay: ttl });
   await queue.put("job");
   const error = await abortAfterSending(t, db, (options) => queue.take(options));
   assert.equal(error.name, "AbortError");
-  assert.equal((await queue.take({ wait: 20_000 })).attempts, 2);
+  assert.equal((await queue.take({ wait: 20_000 })).attempts, 1);
 });
 
 test("competing workers try a bad item as often as allowed, and move it once", async (t) => {
   const moves = [];
   const { db } = await setUp(t, { log: (line) => line.includes("moved") && moves.push(line) });
-  const queue = db.queue("q", { maxAttempts: 3 });
+  const queue = db.queue("q", { retryDelay: 0, maxAttempts: 3 });
   await together(10, (index) => queue.put(`${index}`));
   const attempts = [];
   await together(4, async () => {

@@ -93,6 +93,14 @@ const steps = {
   },
   "delete if": (key, expect) => db.deleteIf(key, expect),
   "put for": (key, value, ttl) => db.put(key, value, { ttl }).then(() => null),
+  "put for together": async (key, counter, ttl) => {
+    await db.transaction(new Txn().put(key, "1", { ttl }).increment(counter, 1, { ttl }));
+  },
+  ttl: async (key) => {
+    const left = await db.ttl(key);
+    return left === Infinity ? "for ever" : left && Math.ceil(left / 60_000);
+  },
+  touch: (key, ttl) => db.touch(key, { ttl }),
   scan: async (prefix) => pairs(await collect(db.scan({ prefix }))),
   "scan first": async (prefix, limit) => pairs(await collect(db.scan({ prefix, limit }))),
   "count first": async (prefix, limit) => (await collect(db.scan({ prefix, limit }))).length,
@@ -210,6 +218,18 @@ const steps = {
   "queue count": async (name) => Object.values(await queue(name).count()),
   acknowledge: async (key) => {
     await item.acknowledge(key ? new Txn().increment(key) : undefined);
+  },
+  "acknowledge if absent": async (key) => {
+    await item.acknowledge(new Txn().ifAbsent(key).put(key, ""));
+  },
+  "pass on": (name, value) => item.acknowledge(new Txn().enqueue(name, value)).then(() => null),
+  "give back failed": (error) => item.release({ error }),
+  "give back untried": () => item.releaseUntried(),
+  "last error": () => item.lastError,
+  cancel: (name, number) => queue(name).cancel(number),
+  "queue counts": async (name) => Object.values(await queue(name).counts()),
+  "queue items": async (name) => {
+    return (await collect(queue(name).items())).map((it) => `${it.number} ${it.state} ${it.text}`);
   },
   attempts: () => item.attempts,
   "give back": (delay) => item.release({ delay }),

@@ -69,7 +69,8 @@ export async function scripted(t, takes, { limits = {}, ...settings } = {}) {
       };
       const request = { id, name, args, acked, socket, ok, refuse };
       const number = requests.push(request);
-      if (!takes(request)) ok({ session: args.session ?? number, limits, lease: number });
+      const usual = { session: args.session ?? number, limits, lease: number, state: "turn" };
+      if (!takes(request)) ok(usual);
     }
   });
   const all = (name) => requests.filter((request) => request.name === name);

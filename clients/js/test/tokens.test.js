@@ -54,10 +54,14 @@ test("an unknown write delays a new token for a bounded time", async (t) => {
 });
 
 test("an unknown write that the program never saw does not delay a new token", async (t) => {
-  const node = await scripted(t, increments, { token: "old" });
-  const adding = assert.rejects(node.db.queue("jobs").put("one"), { code: "unreachable" });
-  (await node.nth("increment", 1)).refuse("internal");
-  await adding;
+  const held = ["queue_take", "resolve"];
+  const takes = (request) => increments(request) || held.includes(request.name);
+  const node = await scripted(t, takes, { token: "old" });
+  const taking = assert.rejects(node.db.queue("jobs").take({ wait: 0 }), { code: "unreachable" });
+  (await node.nth("queue_take", 1)).refuse("internal");
+  (await node.nth("resolve", 1)).refuse("bad_request");
+  await taking;
+  await node.db.status();
   await replaceToken(node);
   await node.db.status();
   assert.equal(await writingToken(node), "new");

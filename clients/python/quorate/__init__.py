@@ -25,7 +25,7 @@ from .txn import Committed, Txn
 from .view import View
 from .watch import Change
 from .wire import Data, Entry
-from .work_queue import Item, Queue, Queued
+from .work_queue import Counts, Item, ListedItem, Queue, Queued
 
 __all__ = [
     "Candidate",
@@ -35,6 +35,7 @@ __all__ = [
     "Compacted",
     "Connecting",
     "Consistency",
+    "Counts",
     "Data",
     "Election",
     "Entry",
@@ -42,6 +43,7 @@ __all__ = [
     "Item",
     "Leaders",
     "Lease",
+    "ListedItem",
     "Lock",
     "Lost",
     "NotExecuted",

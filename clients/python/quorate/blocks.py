@@ -11,7 +11,7 @@ from .wire import Arguments
 if TYPE_CHECKING:
     from .line import Place
 
-CLEANUP = frozenset({"lease_revoke", "lease_end_when_empty", "bye"})
+CLEANUP = frozenset({"lease_revoke", "lease_end_when_empty", "queue_give_back", "bye"})
 """Writes that only give up what this client holds, which a block may always do."""
 
 BLOCKS: ContextVar[tuple[Block, ...]] = ContextVar("quorate blocks", default=())

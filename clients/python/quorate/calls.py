@@ -11,9 +11,8 @@ import asyncio
 import math
 from abc import abstractmethod
 from collections import OrderedDict, deque
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from .blocks import BLOCKS, Block, checked_blocks, needs_lock, refusal_of
 from .clock import now
@@ -35,6 +34,11 @@ READS = frozenset(
         "lease_keep_alive",
         "resolve",
         "tokens",
+        "ttl",
+        "queues",
+        "queue_items",
+        "wait",
+        "unwatch",
     }
 )
 """Operations that may be sent any number of times."""
@@ -65,9 +69,6 @@ URGENT_RETRY_SECONDS = 0.03
 """The pause before an urgent call is repeated at an overloaded node."""
 MAX_UNCONFIRMED_SECONDS = 30.0
 """The longest silence after which a write is sent at once. Nodes close a socket after 45 s."""
-
-Then: TypeAlias = Callable[[], Awaitable[None]]
-"""Runs right after a call is queued. If it is interrupted, so is that call."""
 
 
 class Answer(Protocol):

@@ -5,37 +5,36 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import math
 import operator
 import os
-import secrets
 import ssl
 import weakref
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
 from types import TracebackType
-from typing import Any, Literal, NoReturn, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from . import listing
-from .calls import Then
 from .clock import Duration, as_seconds
-from .composed import Spent, expiring_increment, payment, result_of
+from .composed import Spent, payment, result_of
 from .dropping import Lifetime, disconnect_soon
 from .election import Election
-from .errors import NotExecuted, QuorateError, Unknown, failed
+from .errors import ClaimGone, NotExecuted, Unknown, failed
 from .home import Home
-from .lease import Lease, checked_ttl_ms
-from .line import Line
+from .lease import Lease
+from .line import not_held
 from .lock import Lock
 from .registration import Registration
 from .renewal import Renewals
-from .retries import Retries
+from .retries import retries_of
 from .route import Route
 from .secret import TokenSource
 from .session import Session, State
 from .settings import Settings
 from .streams import Follow, Watch
-from .tasks import Resources
+from .tasks import CLEANUP_SECONDS, Resources, poll
 from .transport import FileName, Trust
-from .txn import Committed, Txn, only_if
+from .txn import Committed, Txn, notify_steps, only_if, put_arguments, with_ttl
 from .view import View
 from .watch import Watcher
 from .watch_pool import WatchPool
@@ -43,6 +42,7 @@ from .wire import (
     Arguments,
     Data,
     Entry,
+    KeysToDelete,
     Name,
     Result,
     Value,
@@ -54,6 +54,9 @@ from .wire import (
     keys_to_delete,
 )
 from .work_queue import Queue
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
 
@@ -80,7 +83,6 @@ class Client:
         route = Route(endpoints, tls, home)
         self._deadline = deadline
         self._resources = Resources()
-        self._line_reads: dict[bytes, asyncio.Task[Line | None]] = {}
         session = Session(
             route, tokens.current, on_state, sessionless, self._resources.is_busy, relay
         )
@@ -103,13 +105,13 @@ class Client:
             name, arguments, self._deadline if deadline is None else as_seconds(deadline)
         )
 
-    async def _call_then(self, name: str, arguments: Arguments, then: Then) -> Result:
-        return await self._session.call(name, arguments, self._deadline, then)
-
-    def _post(self, name: str, arguments: Arguments) -> Awaitable[Result]:
-        """Queue a request at once. Its answer need not be awaited."""
-        self._session.check_usable()
-        return self._session.post(name, arguments, self._deadline)
+    async def _transact(self, transaction: Arguments) -> Result:
+        try:
+            done = await self.call("transaction", transaction)
+        except ClaimGone:
+            raise not_held("the item") from None
+        notify_steps(transaction, done)
+        return done
 
     def _forget(self, unknown: Unknown) -> None:
         self._session.doubts.forget(unknown)
@@ -148,6 +150,7 @@ class Client:
     async def _close(self) -> None:
         await self._watches.close()
         await self._resources.end_blocks(self._deadline)
+        await poll(lambda: not self._resources.claims or self.state != "connected", CLEANUP_SECONDS)
         await self._resources.release()
         await self._session.close()
 
@@ -174,47 +177,7 @@ class Client:
         self, key: Data, value: Value, *, lease: int = 0, ttl: Duration | None = None
     ) -> int:
         """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds."""
-        arguments: Arguments = {"key": as_bytes(key), "value": as_value(value)}
-        if lease := as_number("lease", lease):
-            arguments["lease"] = lease
-        if ttl is None:
-            return int((await self.call("put", arguments))["revision"])
-        return int((await self._call_with_ttl("put", arguments, arguments, ttl))["revision"])
-
-    async def _call_with_ttl(
-        self, name: str, arguments: Arguments, put: Arguments, ttl: Duration
-    ) -> Result:
-        """Attach `put`, a part of `arguments`, to a new lease that ends with its key."""
-        if "lease" in put:
-            raise TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`")
-        # The client chooses the lease's number, so the write need not wait for the grant, and keeps
-        # its place among the client's other writes.
-        lease = 1 << 52 | secrets.randbits(52)
-        put["lease"] = lease
-        grant = self._post("lease_grant", {"lease": lease, "ttl_ms": checked_ttl_ms(ttl)})
-        ends_when_empty = False
-
-        async def end_when_empty() -> None:
-            nonlocal ends_when_empty
-            # 0.8.0 refuses this on some upgraded stores. The lease then lasts for its whole `ttl`.
-            with contextlib.suppress(QuorateError):
-                await self._post("lease_end_when_empty", {"lease": lease})
-                ends_when_empty = True
-
-        def revoke_unused() -> None:
-            if not ends_when_empty and self.state != "closed":
-                self._post("lease_revoke", {"lease": lease})
-
-        try:
-            result = await self._call_then(name, arguments, end_when_empty)
-        except NotExecuted as error:
-            revoke_unused()
-            if error.code == "not_found":
-                await _explain_missing_lease(grant)
-            raise
-        if not result.get("succeeded", True):
-            revoke_unused()
-        return result
+        return int((await self.call("put", put_arguments(key, value, lease, ttl)))["revision"])
 
     async def append(self, key: Data, value: Value) -> int:
         """Add bytes at the end of a value. Return its new length."""
@@ -223,41 +186,45 @@ class Client:
         )
 
     async def increment(self, key: Data, by: int = 1, *, ttl: Duration | None = None) -> int:
-        """Add to a decimal number. Return the sum. A key that this creates ends after `ttl`."""
-        if ttl is None:
-            return int((await self.call("increment", {"key": as_bytes(key), "by": by}))["number"])
-        arguments = expiring_increment(as_bytes(key), by)
-        put = arguments["success"][0]["put"]
-        done = await self._call_with_ttl("transaction", arguments, put, ttl)
-        return int(result_of("increment", done)["number"])
+        """Add to a decimal number. Return the sum. A key without an expiry ends after `ttl`."""
+        arguments = with_ttl({"key": as_bytes(key), "by": by}, ttl)
+        return int((await self.call("increment", arguments))["number"])
+
+    async def ttl(self, key: Data) -> float | None:
+        """Return the seconds until a key expires: infinity if it never does, `None` if absent."""
+        lease = await self._unless_absent("ttl", {"key": as_bytes(key)})
+        return None if lease is None else float(lease.get("left_ms", math.inf)) / 1_000
+
+    async def touch(self, key: Data, *, ttl: Duration | None = None) -> bool:
+        """Start a key's time to live again, or give it `ttl`. Return whether the key exists."""
+        return await self._unless_absent("touch", with_ttl({"key": as_bytes(key)}, ttl)) is not None
+
+    async def _unless_absent(self, name: str, arguments: Arguments) -> Result | None:
+        try:
+            return await self.call(name, arguments)
+        except NotExecuted as error:
+            if error.code == "not_found":
+                return None
+            raise
 
     async def spend(self, key: Data, amount: int, txn: Txn | None = None) -> Spent:
         """Subtract from a decimal balance and execute `txn`, in one request.
 
         Nothing is paid if the balance is too low or missing, or if a condition of `txn` fails.
         """
-        done = await self.call("transaction", payment(as_bytes(key), amount, txn or Txn()))
+        done = await self._transact(payment(as_bytes(key), amount, txn or Txn()))
         return Spent(**result_of("spend", done))
 
     async def delete(self, key: Data) -> bool:
         """Remove a key. Return whether it existed."""
         return bool((await self.call("delete", {"key": as_bytes(key)}))["deleted"])
 
-    async def delete_range(
-        self,
-        *,
-        prefix: Data | None = None,
-        start: Data | None = None,
-        end: Data | None = None,
-        to_end: bool = False,
-        all: bool = False,  # noqa: A002
-    ) -> int:
-        """Remove a range of keys at once. Return how many there were.
+    async def delete_range(self, **keys: Unpack[KeysToDelete]) -> int:
+        """Remove the keys of `prefix`, or from `start` to `end`, at once. Return their number.
 
         No bound may be empty. `to_end=True` stands for `end`, and `all=True` removes every key.
         """
-        keys = keys_to_delete(prefix, start, end, to_end, all)
-        return int((await self.call("delete_range", keys))["deleted"])
+        return int((await self.call("delete_range", keys_to_delete(keys)))["deleted"])
 
     async def put_if(
         self,
@@ -271,12 +238,8 @@ class Client:
         """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
         if not as_number("lease", lease) and ttl is None:
             return await self._swap(key, expect, as_value(value))
-        txn = only_if(key, expect).put(key, value, lease=lease)
-        if ttl is None:
-            return (await self.transaction(txn)).succeeded
-        put = txn.arguments["success"][0]["put"]
-        result = await self._call_with_ttl("transaction", txn.arguments, put, ttl)
-        return bool(result["succeeded"])
+        txn = only_if(key, expect).put(key, value, lease=lease, ttl=ttl)
+        return (await self.transaction(txn)).succeeded
 
     async def delete_if(self, key: Data, expect: Value | Entry) -> bool:
         """Remove a key if it is as expected."""
@@ -318,7 +281,7 @@ class Client:
 
     async def transaction(self, txn: Txn) -> Committed:
         """Execute several operations together or not at all."""
-        done = await self.call("transaction", txn.arguments)
+        done = await self._transact(txn.arguments)
         return Committed(done["succeeded"], done["revision"], done["results"])
 
     def unresolved(self) -> list[Unknown]:
@@ -421,16 +384,17 @@ class Client:
         name: Name,
         *,
         ttl: Duration = 10,
-        retry_delay: Duration = 0,
+        retry_delay: Duration | None = None,
         max_attempts: int | None = None,
         dead: Name | None = None,
     ) -> Queue:
         """Return a work queue. The item of a worker that died returns after `ttl` seconds.
 
-        An item that is given back waits for `retry_delay` seconds. After `max_attempts` it moves
-        to the queue `dead`, which by default is `NAME/dead`.
+        An item that is given back waits for `retry_delay` seconds: by default one, doubled with
+        each attempt up to ten minutes. After `max_attempts` it moves to the queue `dead`, which
+        by default is `NAME/dead`.
         """
-        return Queue(self, name, ttl, Retries.of(name, retry_delay, max_attempts, dead))
+        return Queue(self, name, ttl, retries_of(name, retry_delay, max_attempts, dead))
 
     def register(
         self, key: Data, value: Value, *, ttl: Duration = 10, wait: Duration | None = None
@@ -462,13 +426,6 @@ class Client:
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
         await self.close()
-
-
-async def _explain_missing_lease(grant: Awaitable[Result]) -> NoReturn:
-    """Raise the grant's error if it was refused. Otherwise raise an error that allows a retry."""
-    with contextlib.suppress(Unknown):
-        await grant
-    raise NotExecuted("timeout", "the lease for `ttl` ended before the write arrived")
 
 
 class Connecting:

@@ -62,6 +62,22 @@ def as_limit(wait: Duration | None) -> float | None:
     return None if seconds == math.inf else seconds
 
 
+def checked_ttl_ms(ttl: Duration) -> int:
+    """Convert a time to live to milliseconds."""
+    ttl = as_seconds(ttl)
+    if not 1 <= ttl < math.inf:
+        raise ValueError(f"`ttl` must be a finite number of seconds, at least 1, not {ttl}")
+    return round(ttl * 1_000)
+
+
+def checked_delay_ms(delay: Duration) -> int:
+    """Convert a delay to milliseconds."""
+    seconds = as_seconds(delay)
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"a delay must be a finite number of seconds, at least 0, not {seconds}")
+    return math.ceil(seconds * 1_000)
+
+
 @contextlib.asynccontextmanager
 async def limited(wait: Duration | None, failure: str) -> AsyncIterator[None]:
     """End a block with `TimeoutError` after `wait`. `failure` says what has not happened."""
@@ -87,6 +103,8 @@ __all__ = [
     "WaitTimeoutError",
     "as_limit",
     "as_seconds",
+    "checked_delay_ms",
+    "checked_ttl_ms",
     "ends_within",
     "limited",
     "now",

@@ -17,12 +17,6 @@ class Spent(Committed):
     """Whether the conditions held, but the balance did not suffice."""
 
 
-def expiring_increment(key: bytes, by: int) -> Composed:
-    """Return an increment whose first operation creates the counter, and needs a lease."""
-    txn = Txn().if_absent(key).put(key, "0").increment(key, by).otherwise().increment(key, by)
-    return Composed("increment", key, txn.arguments)
-
-
 def payment(key: bytes, amount: int, txn: Txn) -> Composed:
     """Return a transaction that subtracts `amount`, and adds it again if the rest is negative.
 
@@ -53,6 +47,6 @@ def result_of(operation: str | None, ok: Result) -> Result:
             "results": [] if nested["succeeded"] else nested["results"],
             "is_short": nested["succeeded"],
         }
-    if operation == "increment" and "results" in ok:
-        return {**ok["results"][-1], "revision": ok["revision"]}
+    if ok.get("item"):
+        return {**ok, "succeeded": True, "number": ok["item"]["number"]}
     return dict(ok)

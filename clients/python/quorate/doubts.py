@@ -11,8 +11,10 @@ from .wire import Result
 
 MAX_UNKNOWN = 4_096
 """The most writes with an unknown outcome that a client remembers."""
-HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke", "lease_end_when_empty"})
-"""Writes that need no resolving, because sessions and leases expire."""
+HOUSEKEEPING = frozenset(
+    {"bye", "lease_grant", "lease_revoke", "lease_end_when_empty", "queue_take", "queue_give_back"}
+)
+"""Writes that a program need not resolve, because sessions, leases and claims expire."""
 
 
 @dataclass(slots=True)

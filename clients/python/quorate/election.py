@@ -6,8 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from .clock import Duration
-from .lease import checked_ttl_ms
+from .clock import Duration, checked_ttl_ms
 from .line import PLACE_NAME
 from .lock import Lock
 from .streams import Stream
@@ -68,7 +67,7 @@ class Election:
         candidates = [
             Candidate(entry.value, entry.create_revision, entry.lease)
             for entry in entries
-            if PLACE_NAME.fullmatch(entry.key, len(self._prefix))
+            if entry.lease and PLACE_NAME.fullmatch(entry.key, len(self._prefix))
         ]
         return sorted(candidates, key=lambda candidate: candidate.fence)
 

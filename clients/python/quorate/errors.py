@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 CLOSED = "this client was closed"
+OUT_OF_SPACE = "out of space: "
 
 RETRIED = frozenset(
     {"not_leader", "no_leader", "overloaded", "timeout", "session_expired", "unreachable"}
@@ -55,6 +56,10 @@ class Compacted(NotExecuted):
         """The oldest revision that is kept."""
 
 
+class ClaimGone(NotExecuted):
+    """The claim that a request names has ended. Items report this as `Lost`."""
+
+
 class Unknown(QuorateError):  # noqa: N818
     """A write was executed once or not at all. `Client.resolve` finds out which."""
 
@@ -74,7 +79,7 @@ class Lost(QuorateError):  # noqa: N818
 
 def outcome(code: str, message: str = "") -> str:
     """Return what an error means for a write (docs/reference/protocol.md, section 3)."""
-    if code == "overloaded" and message.startswith("out of space: "):
+    if code == "overloaded" and message.startswith(OUT_OF_SPACE):
         return "not executed"
     if code in ("not_leader", "no_leader", "overloaded"):
         return "again"
@@ -93,6 +98,8 @@ def failed(error: dict[str, object]) -> NotExecuted:
     revision = error.get("revision")
     if code == "compacted" and isinstance(revision, int):
         return Compacted(message, revision)
+    if code == "not_found" and revision is not None:
+        return ClaimGone(code, message)
     return NotExecuted(code, message)
 
 
@@ -104,6 +111,11 @@ def closed(reason: str = CLOSED) -> NotExecuted:
 def is_temporary(error: BaseException) -> bool:
     """Return whether an outage or an overload can explain the error."""
     return isinstance(error, Unknown) or (isinstance(error, NotExecuted) and error.may_retry)
+
+
+def is_out_of_space(error: NotExecuted) -> bool:
+    """Return whether a quota or a full disk has refused a write."""
+    return error.code == "overloaded" and error.message.startswith(OUT_OF_SPACE)
 
 
 def _restore(kind: type[QuorateError], args: tuple[Any, ...]) -> QuorateError:

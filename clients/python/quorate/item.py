@@ -3,64 +3,76 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import json
+import math
+import traceback
+from collections.abc import Iterator
+from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from .clock import Duration
-from .errors import Lost, QuorateError
+from .clock import Duration, checked_delay_ms
+from .errors import ClaimGone, NotExecuted, QuorateError, Unknown, is_temporary
 from .lease import RELEASE_SECONDS, Lease
-from .line import NO_REVISION, not_held, run_guarded
-from .retries import checked_delay
+from .line import NO_REVISION, not_held
+from .tasks import REVOKING
 from .transport import log
-from .txn import Committed, Txn
-from .wire import Entry
+from .txn import ClaimStep, Committed, Txn
+from .wire import Arguments, Result
 
 if TYPE_CHECKING:
     from .client import Client
 
-NUMBER_DIGITS = 19
-TAKER = b"/taker"
-DELAYED = b"delayed"
-"""The value of a taker that only keeps an item from being taken."""
+ERROR_CHARACTERS = 512
+"""Nodes keep no more of an error."""
+FALSE_CONDITION = "a condition is false"
 
 
 class Item:
     """An item that this program has taken. `async with` gives it back unless it is acknowledged."""
 
     def __init__(
-        self, client: Client, entry: Entry, lease: Lease, fence: int, retry_delay: float = 0
+        self, client: Client, queue: str, row: Result, lease: Lease, retries: Arguments
     ) -> None:
         self._client = client
-        self._entry = entry
+        self._row = row
+        self._claim = {"queue": queue, "number": row["number"], "fence": row["fence"]}
+        self._key = f"queue/{queue}/{row['number']:019}"
         self._lease = lease
-        self._fence = fence
-        self._retry_delay = retry_delay
-        self._is_removed = False
-        self._delaying: asyncio.Task[None] | None = None
-        lease._subject = entry.key.decode()
+        self._retries = retries
+        self._has_ended = False
+        """The program has acknowledged it or given it back."""
+        self._giving_back: asyncio.Task[None] | None = None
+        lease._subject = self._key
 
     @property
     def number(self) -> int:
         """The number that `Queue.put` returned."""
-        return int(self._entry.key[-NUMBER_DIGITS:])
+        return int(self._row["number"])
 
     @property
     def attempts(self) -> int:
         """How many times it was taken, including this time."""
-        return self._entry.version - 1
+        return int(self._row["attempts"])
+
+    @property
+    def last_error(self) -> str | None:
+        """Why an earlier attempt failed."""
+        return self._row.get("error")
 
     @property
     def value(self) -> bytes:
         """The value."""
-        return self._entry.value
+        return bytes(self._row.get("value", b""))
 
     @property
     def text(self) -> str:
         """The value as text."""
-        return self._entry.text
+        return self.value.decode()
 
     def json(self) -> Any:
         """Parse the value as JSON."""
-        return self._entry.json()
+        return json.loads(self.value)
 
     @property
     def lease(self) -> Lease:
@@ -70,71 +82,140 @@ class Item:
     async def acknowledge(self, txn: Txn | None = None) -> Committed:
         """Remove the item and execute `txn`, atomically. Raise `Lost` if the claim is gone.
 
-        The item is removed even if the conditions of `txn` do not hold. The claim always ends.
+        A false condition gives the item back, and raises `NotExecuted` (`condition_failed`) unless
+        `txn` has `otherwise()`. After any error the item is either done or back in the queue.
         """
         try:
-            return await self._remove(self._client, txn)
-        finally:
-            # Do not wait for the release: a cancellation during that wait would hide the outcome.
-            self._end_claim(self._retry_delay)
+            return await self._acknowledge(self._client, txn)
+        except BaseException as error:
+            # Do not wait for this: a cancellation during that wait would hide the outcome.
+            self._begin_giving_back(self._failure(None, error))
+            raise
 
-    async def give_back(self, delay: Duration | None = None) -> None:
+    async def give_back(
+        self, delay: Duration | None = None, *, error: BaseException | str | None = None
+    ) -> None:
         """Return the item to its place in the queue, unless it was acknowledged.
 
         No worker gets it for `delay` seconds. The default is the queue's `retry_delay`.
+        `error` is kept with the item.
         """
-        seconds = self._retry_delay if delay is None else checked_delay(delay)
-        if self._lease._is_released:
-            return
-        self._end_claim(seconds)
-        if self._delaying:
-            await asyncio.wait({self._delaying}, timeout=min(self._lease.ttl, RELEASE_SECONDS))
-        await self._lease._revoked()
+        await self._give_back(self._failure(delay, error))
+
+    async def give_back_untried(self) -> None:
+        """Return the item at once, and do not count this attempt."""
+        await self._give_back({"untried": True})
 
     async def __aenter__(self) -> Item:
         self._lease._used_by(asyncio.current_task(), has_block=True)
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.give_back()
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        await self.give_back(error=error)
 
     def _guard(self) -> tuple[bytes, int]:
-        return self._entry.key + TAKER, NO_REVISION if self._lease.is_lost else self._fence
+        is_lost = self._has_ended or self._lease.is_lost
+        return f"{self._key}/taker".encode(), NO_REVISION if is_lost else self._row["fence"]
 
-    async def _remove(self, client: Client, txn: Txn | None) -> Committed:
-        key = self._entry.key
-        guard = Txn().if_created_at(key + TAKER, self._fence).delete(key).delete(key + TAKER)
-        if self._lease._has_expired or self._delaying:
-            raise not_held(key.decode())
-        try:
-            done = await run_guarded(client, guard, txn or Txn(), key.decode())
-        except Lost:
-            self._lease._report_loss()
-            raise
-        self._lease._subject = ""
-        self._is_removed = True
+    def _acknowledgement(self) -> ClaimStep:
+        self._check_held()
+        return ClaimStep("queue_acknowledge", self._claim, self._on_ended)
+
+    def _check_held(self) -> None:
+        if self._has_ended or self._lease._has_expired:
+            raise not_held(self._key)
+
+    # The next three methods may run on the thread of a blocking caller.
+
+    async def _acknowledge(self, client: Client, txn: Txn | None) -> Committed:
+        if txn is not None:
+            done = await self._remove_with(client, txn)
+            return Committed(done["succeeded"], done["revision"], done["results"][:-1])
+        self._check_held()
+        with self._noting_doubt():
+            done = await client.call("queue_acknowledge", self._claim)
+        self._on_ended(done)
+        return Committed(True, done["revision"], [])
+
+    async def _remove_with(self, client: Client, txn: Txn, *further: Arguments) -> Result:
+        """Send the steps of `txn`, then the removal, then further steps."""
+        given = txn.arguments
+        # A step of the claim in each branch makes sure that neither runs after a loss.
+        failure = {**self._claim, **self._failure(None, FALSE_CONDITION)}
+        giving_back = ClaimStep("queue_give_back", failure, self._on_ended)
+        request = {
+            "compare": given["compare"],
+            "success": [*given["success"], self._acknowledgement(), *further],
+            "failure": [*given["failure"], giving_back] if given["compare"] else [],
+        }
+        with self._noting_doubt():
+            done = await client._transact(request)
+        if not done["succeeded"] and not txn._has_otherwise:
+            raise NotExecuted("condition_failed", f"{FALSE_CONDITION}: {self._key} was given back")
         return done
 
-    def _end_claim(self, delay: float) -> None:
+    def _on_ended(self, result: Result) -> None:
+        self._has_ended = True
+        self._lease._subject = ""
+        self._warn_if_dead(result)
+        self._client._session.call_on_loop(self._lease._end_with_claim)
+
+    @contextlib.contextmanager
+    def _noting_doubt(self) -> Iterator[None]:
+        """After an acknowledgement that may have been executed, a claim that is gone is no loss."""
+        try:
+            yield
+        except ClaimGone:
+            raise not_held(self._key) from None
+        except BaseException as error:
+            if isinstance(error, Unknown) or isinstance(error.__cause__, Unknown):
+                self._lease._subject = ""
+            raise
+
+    def _failure(self, delay: Duration | None, error: BaseException | str | None) -> Arguments:
+        arguments = dict(self._retries)
+        if delay is not None:
+            arguments["retry_delay_ms"] = checked_delay_ms(delay)
+        if error is not None:
+            arguments["error"] = _describe(error)
+        return arguments
+
+    async def _give_back(self, arguments: Arguments) -> None:
+        self._begin_giving_back(arguments)
+        if self._giving_back:
+            await asyncio.wait({self._giving_back}, timeout=min(self._lease.ttl, RELEASE_SECONDS))
+
+    def _begin_giving_back(self, arguments: Arguments) -> None:
         """Go on in the background, where the caller's cancellation cannot stop it."""
         lease = self._lease
-        if self._delaying or lease._is_released:
+        if self._has_ended or lease._is_released:
             return
-        if not delay or self._is_removed or lease._has_expired:
-            lease._begin_release()
-            return
-        self._delaying = self._client._resources.spawn(self._delay(delay), "quorate delay")
-        lease._used_by(self._delaying, has_block=True)
+        self._has_ended = True
+        # There is no deadline: a claim does not expire in an outage.
+        request = {**self._claim, **arguments}
+        answer = self._client._session.post("queue_give_back", request, math.inf)
+        lease._end_with_claim()
+        self._giving_back = self._client._resources.spawn(self._given_back(answer), REVOKING)
 
-    async def _delay(self, seconds: float) -> None:
-        key = self._entry.key + TAKER
-        # Without the delete, the taker would keep the revision of its creation, and so the claim.
-        swap = Txn().if_created_at(key, self._fence).delete(key).put(key, DELAYED).arguments
+    async def _given_back(self, answer: asyncio.Future[Result]) -> None:
         try:
-            with self._client._housekeeping():
-                taker = swap["success"][-1]["put"]
-                await self._client._call_with_ttl("transaction", swap, taker, seconds)
+            self._warn_if_dead(await answer)
+        except ClaimGone:
+            self._lease._report_loss()
         except QuorateError as error:
-            log.info("%s may return without its delay: %s", self._entry.key.decode(), error)
-        finally:
-            self._lease._begin_release()
+            is_outage = is_temporary(error) or self._client.state == "closed"
+            report = log.info if is_outage else log.warning
+            report("%s may return only after its ttl: %s", self._key, error)
+
+    def _warn_if_dead(self, result: Result) -> None:
+        if result.get("dead"):
+            message = "%s has failed %d times, and was moved to the queue for dead items"
+            log.warning(message, self._key, self.attempts)
+
+
+def _describe(error: BaseException | str) -> str:
+    if isinstance(error, BaseException):
+        error = "".join(traceback.format_exception_only(error)).strip()
+    return str(error)[:ERROR_CHARACTERS].encode(errors="replace").decode()

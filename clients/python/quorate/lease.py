@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -52,12 +51,16 @@ class Lease:
         """The program has asked for the lease itself, not for a lock or an item."""
         self._subject = ""
         """What the warning of a loss names. It is empty while a loss needs no warning."""
+        self._is_shared = False
+        """Its number was handed out, so any key may be on it."""
+        self._on_end: Callable[[], None] | None = None
 
     @property
     def number(self) -> int:
         """The number to pass as `lease=`. It raises before the lease is granted."""
         if not self._number:
             raise RuntimeError("this lease has not been granted: use it inside its `with` block")
+        self._is_shared = True
         return self._number
 
     @property
@@ -134,7 +137,12 @@ class Lease:
     def _interrupt(self) -> None:
         """Make it count as lost, without a warning. It is still renewed."""
         self._subject = ""
+        self._mark_ended()
+
+    def _mark_ended(self) -> None:
         self._ended.set()
+        if self._on_end:
+            self._on_end()
 
     def _report_loss(self) -> None:
         """Warn once."""
@@ -143,9 +151,24 @@ class Lease:
         self._subject = ""
 
     async def _grant(self) -> None:
+        self._client._resources.refuse_if_closing()
+        self._start(*await self._grant_alive())
+
+    async def _adopt(self, number: int, sent_at: float) -> None:
+        """Take over the lease that the cluster has granted with a claim."""
+        renewed_at: float | None = sent_at
+        if now() - sent_at > RENEWAL_SHARE * self.ttl:
+            renewed_at = None
+            with contextlib.suppress(asyncio.TimeoutError):
+                async with timeout(self._client._deadline):
+                    renewed_at = await self._catch_up(number)
+        if renewed_at is None:
+            raise NotExecuted("timeout", "the lease ended while an item was being claimed")
+        self._start(number, renewed_at)
+        self._is_open = True
+
+    def _start(self, number: int, sent_at: float) -> None:
         resources = self._client._resources
-        resources.refuse_if_closing()
-        number, sent_at = await self._grant_alive()
         resources.refuse_if_closing()
         self._number = number
         self._held_until = sent_at + TRUSTED_SHARE * self.ttl
@@ -189,9 +212,11 @@ class Lease:
 
     async def _keep(self, number: int, sent_at: float) -> None:
         try:
+            # Many leases end before their first renewal, and then need no further tasks.
+            await sleep_until(sent_at + RENEWAL_SHARE * self.ttl)
             await race(self._renew(number, sent_at), self._wait_for_expiry())
             self._report_loss()
-            self._ended.set()
+            self._mark_ended()
         except asyncio.CancelledError:
             if self._renewal is asyncio.current_task():
                 await self._end_with_program()
@@ -232,18 +257,27 @@ class Lease:
 
     def _begin_release(self) -> None:
         """Revoke it in a task of its own, which the caller's cancellation cannot stop."""
-        if self._renewal is None:
-            return
+        if self._renewal:
+            self._stop(self._renewal)
+            self._revoking = self._client._resources.spawn(self._revoke(self._number), REVOKING)
+
+    def _end_with_claim(self) -> None:
+        """Stop renewing it. The cluster ends it with its claim, unless it has other keys."""
+        if self._is_shared:
+            self._begin_release()
+        elif self._renewal:
+            self._stop(self._renewal)
+
+    def _stop(self, renewal: asyncio.Task[None]) -> None:
         if self._has_expired:
             self._report_loss()
-        self._renewal.cancel()
+        renewal.cancel()
         self._renewal = None
         self._is_open = False
-        self._ended.set()
+        self._mark_ended()
         resources = self._client._resources
         resources.open.discard(self)
         resources.users.pop(self, None)
-        self._revoking = resources.spawn(self._revoke(self.number), REVOKING)
 
     async def _revoke(self, number: int) -> None:
         """Keep trying through an outage, because the lease does not expire during one."""
@@ -261,14 +295,6 @@ class Lease:
             is_first_attempt = False
             await asyncio.sleep(backoff.next())
         self._was_emptied = was_empty and is_first_attempt and now() < self._held_until
-
-
-def checked_ttl_ms(ttl: Duration) -> int:
-    """Convert a time to live from seconds to milliseconds."""
-    ttl = as_seconds(ttl)
-    if not 1 <= ttl < math.inf:
-        raise ValueError(f"`ttl` must be a finite number of seconds, at least 1, not {ttl}")
-    return round(ttl * 1_000)
 
 
 def __getattr__(name: str) -> Any:

@@ -325,7 +325,7 @@ class Lock:
             place = self._new_place()
             try:
                 await place.join(self._holder)
-                await place.lease.during(place.wait_for_turn(until))
+                await place.wait_for_turn(until)
                 return place
             except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit) as error:
                 await place.lease._release(LEAVE_SECONDS)

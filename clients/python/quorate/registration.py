@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from .clock import Duration, as_limit, limited
+from .clock import Duration, as_limit, checked_ttl_ms, limited
 from .errors import QuorateError, closed, is_temporary
-from .lease import Lease, checked_ttl_ms
+from .lease import Lease
 from .lock import MIN_ASK_SECONDS
 from .route import Backoff
 from .tasks import cancel

@@ -10,12 +10,13 @@ import asyncio
 import contextlib
 import math
 import os
+import threading
 from collections.abc import Callable
 from typing import Any, Literal, TypeAlias
 
 from websockets.exceptions import InvalidStatus
 
-from .calls import LEAVING, Call, Calls, Staleness, Then
+from .calls import LEAVING, Call, Calls, Staleness
 from .clock import now
 from .dialing import dial_nearest
 from .errors import CLOSED, NotExecuted, QuorateError, Unknown, closed, failed
@@ -30,6 +31,7 @@ from .selector import Selector
 from .stale import StaleReads
 from .tasks import CLEANUP_SECONDS, ignore_outcome, poll, race
 from .transport import CHECK_SECONDS, CannotDialError, Socket, explain, log
+from .waits import Wait
 from .wire import Arguments, Result, leader_in
 
 State: TypeAlias = Literal["connecting", "connected", "closed"]
@@ -42,6 +44,8 @@ MOVE_SECONDS = 1.0
 """How long a move to a better node may hold back new calls."""
 BYE_SECONDS = 1.0
 """How long closing waits for the cluster to end the session."""
+WAITER_PING_SECONDS = 1.0
+"""A node owes a waiter nothing. After this silence, a ping shows whether it is still there."""
 MAX_LOGGED = 64
 """The most different failures that are logged during one outage."""
 
@@ -62,6 +66,9 @@ class Session(Calls):
         self.state: State = "connecting"
         self.trouble = "no node has answered yet"
         """The reason that is given when a call runs out of time."""
+        self.waits: dict[int, Wait] = {}
+        """The waits that the node has accepted, by their requests' ids."""
+        self._heard_at = 0.0
         self._turned_away = ""
         """Why a node was unusable. Kept apart, as followers' replies overwrite `trouble`."""
         self._route = route
@@ -81,6 +88,7 @@ class Session(Calls):
         self._is_needed = is_needed
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
+        self._thread = threading.get_native_id()
         self._wake = asyncio.Event()
         self._ping: asyncio.Future[Result] | None = None
         self._kept_alive_at = 0.0
@@ -104,18 +112,21 @@ class Session(Calls):
         if self.state == "closed":
             raise closed()
 
-    async def call(
-        self, name: str, arguments: Arguments, deadline: float, then: Then | None = None
-    ) -> Result:
+    def call_on_loop(self, callback: Callable[[], None]) -> None:
+        """Call a function on the session's event loop: at once, or soon from another thread."""
+        if threading.get_native_id() == self._thread:
+            callback()
+        else:
+            with contextlib.suppress(RuntimeError):  # The loop has closed.
+                self._loop.call_soon_threadsafe(callback)
+
+    async def call(self, name: str, arguments: Arguments, deadline: float) -> Result:
         """Send a request, and wait at most `deadline` seconds for its answer."""
         self.check_usable()
         answer: asyncio.Future[Result] = self._loop.create_future()
         call = self.new_call(name, arguments, answer, deadline)
         self.submit(call)
         try:
-            if then:
-                answer.add_done_callback(ignore_outcome)
-                await then()
             return await answer
         except asyncio.CancelledError as cancelled:
             cancelled.__cause__ = self.abandon(call)
@@ -221,6 +232,8 @@ class Session(Calls):
     def _mark_closed(self) -> None:
         self._set_state("closed")
         self._deadlines.close()
+        while self.waits:
+            self.waits.popitem()[1].set_exception(closed())
         for call in [*self._open_calls(), *self._stale.pending.values()]:
             self._fail(call, CLOSED, closed())
 
@@ -281,11 +294,18 @@ class Session(Calls):
             problem = error
         finally:
             self._on_disconnect()
+            self._repeat_waits()
         if socket:
             self._on_end(socket, problem)
         else:
             self._selector.on_dial_failed(addresses, timed_out=now() - started_at > limit / 2)
         return socket is not None
+
+    def _repeat_waits(self) -> None:
+        waits = list(self.waits.values())
+        self.waits.clear()
+        for wait in waits:
+            wait.send()
 
     def _on_end(self, socket: Socket, problem: Exception | None) -> None:
         if isinstance(problem, OtherClusterError):
@@ -475,7 +495,11 @@ class Session(Calls):
 
     def _on_replies(self, replies: list[tuple[int, Result]]) -> None:
         has_succeeded = False
+        self._heard_at = now()
         for number, result in replies:
+            if wait := self.waits.pop(number, None):
+                wait.on_notice(result)
+                continue
             if "error" in result:
                 if self.rotation.is_outdated(self._note_error(result["error"]).code):
                     # The call moves to the session of the new token.
@@ -502,7 +526,8 @@ class Session(Calls):
             if is_overdue:
                 self._stale.rescue()
             is_idle = now() - self._kept_alive_at > idle_seconds
-            if (is_overdue or is_idle) and (ping := self._new_ping()):
+            is_unheard = bool(self.waits) and now() - self._heard_at > WAITER_PING_SECONDS
+            if (is_overdue or is_idle or is_unheard) and (ping := self._new_ping()):
                 self.submit(ping)
 
     def _new_ping(self) -> Call | None:

@@ -22,7 +22,7 @@ F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 CLEANUP_SECONDS = 2.0
 """How long a shutdown waits for leases that are being revoked."""
 REVOKING = "quorate revoke"
-"""The name of the tasks that end leases."""
+"""The name of the tasks that end leases and claims."""
 POLL_SECONDS = 0.01
 """How often a shutdown checks whether other tasks and threads have finished."""
 
@@ -51,12 +51,14 @@ class Resources:
         self.open: set[Resource] = set()
         self.users: dict[Resource, User] = {}
         self.renewals: set[asyncio.Task[None]] = set()
+        self.claims = 0
+        """How many takes are under way. Each may bring an item that must be given back."""
         self.closing: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def is_busy(self) -> bool:
         """Return whether anything still needs the connection."""
-        return bool(self.open or self._tasks)
+        return bool(self.open or self._tasks or self.claims)
 
     def is_revoking(self) -> bool:
         """Return whether a lease that was released has yet to end in the cluster."""

@@ -3,10 +3,28 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
-from .wire import Arguments, Data, Entry, Value, as_bytes, as_number, as_value, keys_to_delete
+from .clock import Duration, checked_delay_ms, checked_ttl_ms
+from .wire import (
+    Arguments,
+    Data,
+    Entry,
+    KeysToDelete,
+    Name,
+    Result,
+    Value,
+    as_bytes,
+    as_name,
+    as_number,
+    as_value,
+    keys_to_delete,
+)
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 LIKE_A_NUMBER = re.compile(r"\W*(\d[\d .,_']*(e[+-]?\d+)?\W*)?", re.IGNORECASE)
 """Texts such as `$1,000`, for which nobody expects byte order. An empty one is an unset amount."""
@@ -17,6 +35,21 @@ class Held(Protocol):
 
     def _guard(self) -> tuple[bytes, int]:
         """Return the holder's key and the revision that created it."""
+
+
+class ClaimStep(dict[str, Arguments]):
+    """A step that ends the claim on an item, which must hear of it."""
+
+    def __init__(self, name: str, arguments: Arguments, on_executed: Callable[[Result], None]):
+        super().__init__({name: arguments})
+        self.on_executed = on_executed
+
+
+class Claimed(Protocol):
+    """An item of either client."""
+
+    def _acknowledgement(self) -> ClaimStep:
+        """Return the step that removes it."""
 
 
 class Txn:
@@ -35,6 +68,10 @@ class Txn:
     def arguments(self) -> Arguments:
         """The transaction in the form of the protocol."""
         return {"compare": self._compare, "success": self._success, "failure": self._failure}
+
+    @property
+    def _has_otherwise(self) -> bool:
+        return self._branch is self._failure
 
     def _if(self, key: Data, target: str, op: str, value: bytes | int) -> Txn:
         self._compare.append({"key": as_bytes(key), "target": target, "op": op, target: value})
@@ -83,35 +120,38 @@ class Txn:
         self._branch = self._failure
         return self
 
-    def put(self, key: Data, value: Value, *, lease: int = 0) -> Txn:
-        """Set a key."""
-        arguments = {"key": as_bytes(key), "value": as_value(value)}
-        lease = as_number("lease", lease)
-        return self._add("put", {**arguments, "lease": lease} if lease else arguments)
+    def put(self, key: Data, value: Value, *, lease: int = 0, ttl: Duration | None = None) -> Txn:
+        """Set a key. It ends with `lease`, or after `ttl` seconds."""
+        return self._add("put", put_arguments(key, value, lease, ttl))
 
     def append(self, key: Data, value: Value) -> Txn:
         """Add bytes at the end of a value."""
         return self._add("append", {"key": as_bytes(key), "value": as_value(value)})
 
-    def increment(self, key: Data, by: int = 1) -> Txn:
-        """Add to a decimal number."""
-        return self._add("increment", {"key": as_bytes(key), "by": by})
+    def increment(self, key: Data, by: int = 1, *, ttl: Duration | None = None) -> Txn:
+        """Add to a decimal number. A key without an expiry then ends after `ttl` seconds."""
+        return self._add("increment", with_ttl({"key": as_bytes(key), "by": by}, ttl))
+
+    def enqueue(self, queue: Name, value: Value, *, delay: Duration = 0) -> Txn:
+        """Add an item to the queue with that name. No worker gets it for `delay` seconds."""
+        return self._add("queue_put", item_arguments(as_name(queue), value, delay))
+
+    def acknowledge(self, item: Claimed) -> Txn:
+        """Remove an item that this program has taken.
+
+        If its claim has ended, the whole transaction raises `Lost`. If this step does not run, the
+        program still has the item.
+        """
+        self._branch.append(item._acknowledgement())
+        return self
 
     def delete(self, key: Data) -> Txn:
         """Remove a key."""
         return self._add("delete", {"key": as_bytes(key)})
 
-    def delete_range(
-        self,
-        *,
-        prefix: Data | None = None,
-        start: Data | None = None,
-        end: Data | None = None,
-        to_end: bool = False,
-        all: bool = False,  # noqa: A002
-    ) -> Txn:
+    def delete_range(self, **keys: Unpack[KeysToDelete]) -> Txn:
         """Remove keys. See `Client.delete_range`."""
-        return self._add("delete_range", keys_to_delete(prefix, start, end, to_end, all))
+        return self._add("delete_range", keys_to_delete(keys))
 
     def get(self, key: Data) -> Txn:
         """Read a key, including the transaction's own earlier writes."""
@@ -143,3 +183,35 @@ def only_if(key: Data, expect: Value | Entry | None) -> Txn:
     if isinstance(expect, Entry):
         return Txn().if_unchanged(key, expect.mod_revision)
     return Txn().if_present(key).if_value(key, expect)
+
+
+def with_ttl(arguments: Arguments, ttl: Duration | None) -> Arguments:
+    """Add a time to live to the arguments of a write, if there is one."""
+    if ttl is not None:
+        arguments["ttl_ms"] = checked_ttl_ms(ttl)
+    return arguments
+
+
+def put_arguments(key: Data, value: Value, lease: int, ttl: Duration | None) -> Arguments:
+    """Check the arguments of a put."""
+    arguments: Arguments = {"key": as_bytes(key), "value": as_value(value)}
+    if lease := as_number("lease", lease):
+        if ttl is not None:
+            raise TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`")
+        arguments["lease"] = lease
+    return with_ttl(arguments, ttl)
+
+
+def item_arguments(queue: str, value: Value, delay: Duration) -> Arguments:
+    """Check the arguments of a put into a queue."""
+    return {"queue": queue, "value": as_value(value), "delay_ms": checked_delay_ms(delay)}
+
+
+def notify_steps(transaction: Arguments, done: Result) -> None:
+    """Tell the items whose claims a transaction has ended."""
+    steps = transaction["success" if done["succeeded"] else "failure"]
+    for step, result in zip(steps, done["results"], strict=False):
+        if isinstance(step, ClaimStep):
+            step.on_executed(result)
+        elif "transaction" in step:
+            notify_steps(step["transaction"], result)

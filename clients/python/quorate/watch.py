@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -11,6 +12,7 @@ from typing import Literal
 from .clock import now
 from .errors import Compacted, NotExecuted, closed
 from .route import Backoff
+from .transport import log
 from .watch_pool import WatchConnection, WatchPool
 from .wire import Arguments, Entry, Result, entry_or_none
 
@@ -22,6 +24,8 @@ NO_RESUMING = 1
 """The revision of a `compacted` from a node whose events may have been wrong."""
 NODE_ERRORS = frozenset({"compacted", "unsupported", "internal"})
 """Errors after which another node is tried, in addition to those that may be retried."""
+LIMIT = re.compile(r"\((limits|runtime)\.\w+\)")
+"""How a node names the setting whose limit it has reached."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +70,8 @@ class Watcher:
         self._pool = pool
         self._arguments = arguments
         self._store: int | None = None
+        self._is_accepted = False
+        self._has_warned_of_limit = False
         self._buffer: deque[Change] = deque()
         self._buffered_bytes = 0
         self._consumer: Callable[[Change], None] | None = None
@@ -177,6 +183,16 @@ class Watcher:
             raise max(compacted, key=lambda error: error.revision)
         if all(error.code == "unsupported" for error in errors):
             raise errors[0]
+        if limits := [error.message for error in errors if LIMIT.search(error.message)]:
+            self._report_limit(limits[0])
+
+    def _report_limit(self, reason: str) -> None:
+        """A limit may last for good: end a watch that has not begun, and warn of one that has."""
+        if not self._is_accepted:
+            raise NotExecuted("too_large", f"cannot watch: {reason}")
+        if not self._has_warned_of_limit:
+            log.warning("a watch cannot go on yet: %s", reason)
+            self._has_warned_of_limit = True
 
     def _on_result(self, result: Result) -> bool:
         body = result["ok"] if "ok" in result else result["event"]
@@ -186,6 +202,8 @@ class Watcher:
             self._fail(Compacted(message, 0))
             return False
         self._store = store
+        self._is_accepted = True
+        self._has_warned_of_limit = False
         if "ok" in result:
             self.next_revision = self.next_revision or body["revision"] + 1
         else:

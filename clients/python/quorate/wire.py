@@ -6,7 +6,7 @@ import json
 import operator
 import os
 from dataclasses import dataclass
-from typing import Any, SupportsIndex, TypeAlias, cast
+from typing import Any, SupportsIndex, TypeAlias, TypedDict, cast
 from uuid import UUID
 
 import msgpack
@@ -215,13 +215,23 @@ def keys_of(
     return named
 
 
-def keys_to_delete(
-    prefix: Data | None, start: Data | None, end: Data | None, to_end: bool, is_all: bool
-) -> Arguments:
+class KeysToDelete(TypedDict, total=False):
+    """The arguments of each `delete_range`."""
+
+    prefix: Data | None
+    start: Data | None
+    end: Data | None
+    to_end: bool
+    all: bool
+
+
+def keys_to_delete(arguments: KeysToDelete) -> Arguments:
     """Select keys for a delete. An empty or missing bound is more often a mistake than a wish."""
-    given = {"prefix": prefix, "start": start, "end": end}
+    if unknown := arguments.keys() - KeysToDelete.__optional_keys__:
+        raise TypeError(f"delete_range() got an unexpected keyword argument {min(unknown)!r}")
+    given = {name: cast("Data | None", arguments.get(name)) for name in ("prefix", "start", "end")}
     keys = {name: as_bytes(data) for name, data in given.items() if data is not None}
-    words = [name for name, word in (("to_end", to_end), ("all", is_all)) if word is True]
+    words = [word for word in ("to_end", "all") if arguments.get(word) is True]
     forms = (["prefix"], ["start", "end"], ["start", "to_end"], ["all"])
     if [*keys, *words] not in forms or not all(keys.values()):
         raise ValueError(

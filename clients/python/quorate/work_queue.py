@@ -1,45 +1,31 @@
-"""Work queues, which the clients of all languages share.
-
-`queue/NAME` counts the items, and each item is the key `queue/NAME/NUMBER`.
-A worker claims an item with the key `queue/NAME/NUMBER/taker`, which ends with its lease.
-Each claim appends nothing to the item, so that its version counts the attempts.
-A delay is a taker on a lease that nobody renews.
-"""
+"""Work queues. Their rules are in the nodes, so each put, take and acknowledgement is one call."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import copy
-import itertools
 import math
-import os
-import re
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, overload
+from datetime import datetime, timezone
+from typing import TYPE_CHECKING, Literal, NamedTuple, NoReturn, TypeAlias, overload
 
-from .clock import Duration, WaitTimeoutError, as_limit, now, timeout
-from .errors import Compacted, NotExecuted, Unknown, closed
-from .item import DELAYED, NUMBER_DIGITS, TAKER
+from .clock import Duration, WaitTimeoutError, as_limit, checked_ttl_ms, ends_within, now
+from .errors import NotExecuted, QuorateError, Unknown, closed, is_out_of_space
 from .item import Item as Item
-from .lease import Lease, checked_ttl_ms
-from .listing import READ_ATTEMPTS, after_page
-from .lock import LEAVE_SECONDS, MIN_ASK_SECONDS
-from .retries import Retries, checked_delay
-from .route import MAX_PAUSE_SECONDS, Backoff
+from .lease import Lease
+from .lock import MIN_ASK_SECONDS
+from .route import Backoff
+from .tasks import REVOKING
 from .transport import log
-from .txn import Committed, Txn
-from .watch import Change
-from .wire import Arguments, Entry, Name, Result, Value, as_name, as_value
+from .txn import Committed, Txn, item_arguments
+from .waits import Wait
+from .wire import Arguments, Name, Result, Value, as_name, as_number
 
 if TYPE_CHECKING:
     from .client import Client
 
-FIRST_PAGE_ENTRIES = 64
-"""A free item is usually near the front, so a long queue is not read far."""
-MIN_CLAIM_SECONDS = 1.0
-"""The least time for a claim, even at the end of `wait`. Giving one up would cost an attempt."""
+ItemState: TypeAlias = Literal["ready", "taken", "delayed"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +36,43 @@ class Queued(Committed):
     """The item's number, or `None` if a condition did not hold."""
 
 
+class Counts(NamedTuple):
+    """How many items of a queue are in each state."""
+
+    ready: int
+    taken: int
+    delayed: int
+
+
+@dataclass(frozen=True, slots=True)
+class ListedItem:
+    """An item as `Queue.items` saw it."""
+
+    number: int
+    state: ItemState
+    value: bytes
+    attempts: int
+    """How many times it was taken."""
+    last_error: str | None
+    due: datetime | None
+    """When a delayed item becomes ready."""
+
+    @classmethod
+    def of(cls, row: Result) -> ListedItem:
+        """Make one from a reply."""
+        due_ms = row.get("due_ms")
+        due = datetime.fromtimestamp(due_ms / 1_000, timezone.utc) if due_ms else None
+        value = row.get("value", b"")
+        return cls(
+            row["number"], row["state"], value, row.get("attempts", 0), row.get("error"), due
+        )
+
+    @property
+    def text(self) -> str:
+        """The value as text."""
+        return self.value.decode()
+
+
 class Queue:
     """A queue with a name. One worker at a time has an item, which stays until it is acknowledged.
 
@@ -57,20 +80,12 @@ class Queue:
     ...     await mail.acknowledge(Txn().increment("sent"))
     """
 
-    def __init__(self, client: Client, name: Name, ttl: Duration, retries: Retries) -> None:
-        checked_ttl_ms(ttl)
+    def __init__(self, client: Client, name: Name, ttl: Duration, retries: Arguments) -> None:
         self._client = client
+        self._name = as_name(name)
         self._ttl = ttl
         self._retries = retries
-        self._name = f"queue/{as_name(name)}"
-        self._prefix = f"{self._name}/".encode()
-        # Only keys that go on with a digit, which leaves out the default queue of failed items.
-        self._range = {"start": self._prefix + b"0", "end": self._prefix + b":"}
-        self._keys = {**self._range, "keys_only": True}
-        # Other keys in this range belong to queues with longer names.
-        item = re.escape(self._prefix) + b"[0-9]{%d}" % NUMBER_DIGITS
-        self._is_item = re.compile(item).fullmatch
-        self._is_taker = re.compile(item + TAKER).fullmatch
+        self._take = {"queue": self._name, "ttl_ms": checked_ttl_ms(ttl), **retries}
 
     @overload
     async def put(self, value: Value, txn: None = None, *, delay: Duration = 0) -> int: ...
@@ -86,204 +101,184 @@ class Queue:
         With `txn`, the item is added atomically with its operations, and only if its conditions
         hold. The result is then a `Queued`. No worker gets the item for `delay` seconds.
         """
-        value = as_value(value)
-        seconds = checked_delay(delay)
-        both = copy.deepcopy((txn or Txn()).arguments)
-        number = await self._next_number()
-        if txn is None and not seconds:
-            await self._client.put(self._key_of(number), value)
-            return number
-        given = len(both["success"])
-        done = await self._put_in(both, self._key_of(number), value, seconds)
+        arguments = item_arguments(self._name, value, delay)
         if txn is None:
-            return number
-        if not done["succeeded"]:
-            return Queued(False, done["revision"], done["results"], None)
-        return Queued(True, done["revision"], done["results"][:given], number)
-
-    async def _put_in(self, txn: Arguments, key: bytes, value: bytes, delay: float) -> Result:
-        txn["success"].append({"put": {"key": key, "value": value}})
-        if not delay:
-            return await self._client.call("transaction", txn)
-        taker = {"key": key + TAKER, "value": DELAYED}
-        txn["success"].append({"put": taker})
-        return await self._client._call_with_ttl("transaction", txn, taker, delay)
+            return int((await self._client.call("queue_put", arguments))["item"]["number"])
+        steps = [*txn.arguments["success"], {"queue_put": arguments}]
+        done = await self._client._transact({**txn.arguments, "success": steps})
+        number = done["results"].pop()["item"]["number"] if done["succeeded"] else None
+        return Queued(done["succeeded"], done["revision"], done["results"], number)
 
     async def take(self, *, wait: Duration | None = None) -> Item:
-        """Wait for the first free item, even through an outage.
+        """Wait for the first ready item, even through an outage.
 
-        `wait` limits the seconds until `TimeoutError`. With 0 an item must be free already.
+        `wait` limits the seconds until `TimeoutError`. With 0 an item must be ready already.
+        If a full store refuses the claim until then, that refusal is raised instead.
         """
-        wait = as_limit(wait)
-        if wait is None:
-            return await self._take_until(math.inf, math.inf)
-        patience = max(wait, MIN_ASK_SECONDS) if wait > 0 else self._client._deadline
-        try:
-            return await self._take_until(now() + wait, now() + patience)
-        except asyncio.TimeoutError:
-            message = f"no item of {self._name} was taken within {wait:g} s"
-            if self._client.state != "connected":
-                message += f": {self._client._session.trouble}"
-            raise WaitTimeoutError(message) from None
+        seconds = as_limit(wait)
+        if item := await self._take_within(math.inf if seconds is None else seconds):
+            return item
+        raise WaitTimeoutError(f"no item of queue/{self._name} was taken within {seconds:g} s")
 
     async def try_take(self) -> Item | None:
-        """Take the first free item, if there is one."""
-        return await self._take_first_free(await self._first_page())
+        """Take the first ready item, if there is one."""
+        return await self._take_ready(self._client._deadline)
+
+    async def work(self, handler: Callable[[Item], Awaitable[object]]) -> NoReturn:
+        """Handle one item after another, until this task is cancelled.
+
+        An item is acknowledged when the handler returns, together with the `Txn` that it may
+        return. If the handler raises, the item is given back with that error, which is logged.
+        """
+        following = None
+        while True:
+            item = following or await self.take()
+            following = None
+            with self._logging_failure(item):
+                async with item:
+                    following = await self._acknowledge_and_take(item, await handler(item))
+
+    async def cancel(self, number: int) -> bool:
+        """Remove an item that is ready or delayed. Return false if it is taken or gone."""
+        arguments = {"queue": self._name, "number": as_number("number", number)}
+        item = (await self._client.call("queue_remove", arguments))["item"]
+        return item is not None and item["state"] == "removed"
 
     async def count(self) -> tuple[int, int]:
         """Return how many items there are, and how many of them are taken or delayed."""
-        for _ in range(READ_ATTEMPTS - 1):
-            with contextlib.suppress(Compacted):
-                return await self._count()
-        return await self._count()
+        counts = await self.counts()
+        return sum(counts), counts.taken + counts.delayed
 
-    async def _count(self) -> tuple[int, int]:
-        items = 0
-        taken = 0
-        async for entry in self._client.scan(
-            start=self._range["start"], end=self._range["end"], keys_only=True
-        ):
-            items += bool(self._is_item(entry.key))
-            taken += bool(self._is_taker(entry.key))
-        return items, taken
+    async def counts(self) -> Counts:
+        """Return how many items are ready, taken and delayed."""
+        [row] = (await self._client.call("queues", {"queue": self._name}))["queues"]
+        return Counts(*(row.get(state, 0) for state in Counts._fields))
 
-    async def _next_number(self) -> int:
-        counted = await self._prepare("increment", {"key": self._name.encode(), "by": 1})
-        number = int(counted["number"])
-        if number < 0:
-            raise NotExecuted("bad_request", f"the counter {self._name} is negative")
-        return number
-
-    def _key_of(self, number: int) -> bytes:
-        return self._prefix + b"%0*d" % (NUMBER_DIGITS, number)
-
-    async def _prepare(self, name: str, arguments: dict[str, Any]) -> Result:
-        """Make a write that adds or removes no item.
-
-        `Unknown` becomes `NotExecuted`, because resolving this write would mislead the caller.
-        """
-        try:
-            with self._client._housekeeping():
-                return await self._client.call(name, arguments)
-        except Unknown:
-            raise self._unanswered() from None
-
-    def _unanswered(self) -> NotExecuted:
-        session = self._client._session
-        return (
-            closed() if session.state == "closed" else NotExecuted("unreachable", session.trouble)
-        )
-
-    async def _take_until(self, until: float, give_up_at: float) -> Item:
-        """Wait for an item until the first moment, and for the cluster until the second."""
-        backoff = Backoff()
-        while now() < give_up_at:
-            try:
-                async with timeout(as_limit(give_up_at - now())):
-                    page = await self._first_page()
-                async with timeout(as_limit(max(give_up_at - now(), MIN_CLAIM_SECONDS))):
-                    if item := await self._take_first_free(page):
-                        return item
-                if now() >= until:
-                    break
-                async with timeout(as_limit(until - now())):
-                    await self._wait_for_item(page["revision"])
-            except NotExecuted as error:
-                # A watch that fell behind may have missed an item, so the queue is read again.
-                if not error.may_retry and not isinstance(error, Compacted):
-                    raise
-                await asyncio.sleep(min(backoff.next(), give_up_at - now()))
-        raise asyncio.TimeoutError
-
-    async def _wait_for_item(self, revision: int) -> None:
-        try:
-            with self._client._watcher(self._range, revision + 1) as watcher:
-                while not self._frees_item(await watcher.take_all()):
-                    pass
-        except NotExecuted as error:
-            if error.code != "unsupported":
-                raise
-            # Nodes that keep no history have no watches, so the queue is polled.
-            await asyncio.sleep(MAX_PAUSE_SECONDS)
-
-    def _frees_item(self, changes: list[Change]) -> bool:
-        revisions = itertools.groupby(changes, lambda change: change.revision)
-        return any(self._revision_frees_item(list(revision)) for _, revision in revisions)
-
-    def _revision_frees_item(self, changes: list[Change]) -> bool:
-        put = {change.key for change in changes if change.kind == "put"}
-        deleted = {change.key for change in changes if change.kind == "delete"} - put
-        return any(self._is_item(key) and key + TAKER not in put for key in put) or any(
-            self._is_taker(key) and key.removesuffix(TAKER) not in deleted for key in deleted
-        )
-
-    async def _first_page(self) -> Result:
-        return await self._client.call("range", {**self._keys, "limit": FIRST_PAGE_ENTRIES})
-
-    async def _free_items(self, page: Result) -> AsyncGenerator[tuple[bytes, int], None]:
-        """Yield the key and version of each item that looks free. Only a claim is certain."""
+    async def items(self, state: ItemState | None = None) -> AsyncGenerator[ListedItem, None]:
+        """Yield the items by number, and take none. Each page shows the queue as it is then."""
+        arguments = {"queue": self._name, "state": state, "values": True, "after": 0}
         while True:
-            rows = {row["key"]: row for row in page["entries"]}
-            for key, row in rows.items():
-                if self._is_item(key) and key + TAKER not in rows:
-                    yield key, row["version"]
-                elif self._is_taker(key) and not row.get("lease"):
-                    # Stored data needs this: a claim without a lease would never end.
-                    remove = Txn().if_unchanged(key, row["mod_revision"]).delete(key)
-                    await self._prepare("transaction", remove.arguments)
-                    item = key.removesuffix(TAKER)
-                    yield item, rows.get(item, {}).get("version", 1)
-            if not page["more"]:
+            page = await self._client.call("queue_items", arguments)
+            for row in page["items"]:
+                yield ListedItem.of(row)
+            if not page.get("more"):
                 return
-            page = await self._client.call("range", after_page(page, self._keys))
+            arguments["after"] = page["items"][-1]["number"]
 
-    async def _take_first_free(self, page: Result) -> Item | None:
-        lease = Lease(self._client, self._ttl, is_plain=False)
+    async def _take_within(self, wait: float) -> Item | None:
+        until = now() + wait
+        backoff = Backoff()
+        has_warned = False
+        while True:
+            # A take that is under way at the end of `wait` gets the time to finish.
+            left = max(until - now(), MIN_ASK_SECONDS) if wait > 0 else math.inf
+            try:
+                item = await self._take_ready(min(left, self._client._deadline))
+                if item or now() >= until or not await self._wait_for_item(until - now()):
+                    return item
+            except NotExecuted as error:
+                if not error.may_retry:
+                    raise
+                is_full = is_out_of_space(error)
+                if is_full and not has_warned:
+                    log.warning("a worker of queue/%s waits for space: %s", self._name, error)
+                    has_warned = True
+                await asyncio.sleep(min(backoff.next(), until - now()))
+                if now() < until:
+                    continue
+                if is_full:
+                    raise
+                message = f"no item of queue/{self._name} was taken within {wait:g} s: {error}"
+                raise WaitTimeoutError(message) from None
+
+    async def _wait_for_item(self, seconds: float) -> bool:
+        """Return whether the node has woken this caller in time."""
+        wait = Wait(self._client._session, {"queue": self._name})
         try:
-            async with contextlib.aclosing(self._free_items(page)) as items:
-                async for key, version in items:
-                    if self._retries.are_used_up(version):
-                        await self._move_to_dead(key)
-                    elif item := await self._claim(key, lease):
-                        return item
-        except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit):
-            await lease._release(LEAVE_SECONDS)
-            raise
-        lease._begin_release()
+            return await ends_within(wait.leaves("asking", "waiting"), as_limit(seconds))
+        finally:
+            wait.end()
+
+    async def _take_ready(self, deadline: float) -> Item | None:
+        while True:
+            with self._claiming() as sent_at:
+                taken = await self._client.call("queue_take", self._take, deadline)
+                item = await self._adopt(taken, sent_at)
+            if not taken.get("more"):
+                return item
+
+    async def _acknowledge_and_take(self, item: Item, result: object) -> Item | None:
+        """Finish an item whose handler has returned. Return the next one, if one is ready."""
+        if item._has_ended:
+            return None
+        txn = result if isinstance(result, Txn) else Txn()
+        try:
+            with self._claiming() as sent_at:
+                done = await item._remove_with(self._client, txn, {"queue_take": self._take})
+                taken = done["results"][-1] if done["succeeded"] else {"item": None}
+                return await self._adopt(taken, sent_at)
+        except NotExecuted as error:
+            if item._has_ended and error.code != "condition_failed":
+                return None
+            may_be_of_take = error.code in ("closed", "permission_denied", "too_large")
+            if not (may_be_of_take or is_out_of_space(error)):
+                raise
+        # A refusal of the next take must not cost the work that was done.
+        await item.acknowledge(txn)
         return None
 
-    async def _move_to_dead(self, key: bytes) -> None:
-        entry = await self._client.get(key)
-        if entry is None or not self._retries.are_used_up(entry.version):
-            return
-        dead = self._client.queue(self._retries.dead)
-        dead_key = dead._key_of(await dead._next_number())
-        move = Txn().if_unchanged(key, entry.mod_revision).if_absent(key + TAKER)
-        move.delete(key).put(dead_key, entry.value)
-        if (await self._prepare("transaction", move.arguments))["succeeded"]:
-            message = "%s has failed %d times, and was moved to %s"
-            log.warning(message, key.decode(), entry.version - 1, dead_key.decode())
-
-    async def _claim(self, key: bytes, lease: Lease) -> Item | None:
-        claim = Txn().if_present(key).if_absent(key + TAKER).append(key, b"").get(key)
-        if most := self._retries.max_attempts:
-            claim._if(key, "version", "<", most + 1)
-        expired = NotExecuted("timeout", "the lease ended while an item was being claimed")
+    @contextlib.contextmanager
+    def _logging_failure(self, item: Item) -> Iterator[None]:
         try:
-            if not lease._number:
-                await lease.__aenter__()
-            claim.put(key + TAKER, f"process {os.getpid()}", lease=lease.number)
-            done = await self._prepare("transaction", claim.arguments)
-        except Unknown:
-            raise self._unanswered() from None
-        except NotExecuted as error:
-            if error.code == "not_found":
-                raise expired from None
+            yield
+        except Exception:
+            log.warning("attempt %d at %s failed", item.attempts, item._key, exc_info=True)
+
+    @contextlib.contextmanager
+    def _claiming(self) -> Iterator[float]:
+        """Undo the block's take if its outcome is unknown. Give the time at which it begins."""
+        session = self._client._session
+        resources = self._client._resources
+        resources.refuse_if_closing()
+        resources.claims += 1
+        try:
+            yield now()
+        except Unknown as unknown:
+            resources.spawn(self._undo_unknown(unknown), REVOKING)
+            is_closed = session.state == "closed"
+            raise closed() if is_closed else NotExecuted("unreachable", session.trouble) from None
+        except asyncio.CancelledError as cancelled:
+            if isinstance(cancelled.__cause__, Unknown):
+                resources.spawn(self._undo_unknown(cancelled.__cause__), REVOKING)
+                cancelled.__cause__ = None
             raise
-        if lease.is_lost:
-            raise expired
-        if not done["succeeded"]:
+        finally:
+            resources.claims -= 1
+
+    async def _adopt(self, taken: Result, sent_at: float) -> Item | None:
+        if dead := taken.get("dead"):
+            message = "%d items of queue/%s had no attempts left, and were moved"
+            log.warning(message, dead, self._name)
+        if not (row := taken["item"]):
             return None
-        entry = Entry.of(done["results"][1]["entry"])
-        retry_delay = 0 if self._retries.are_used_up(entry.version) else self._retries.delay
-        return Item(self._client, entry, lease, done["revision"], retry_delay)
+        lease = Lease(self._client, self._ttl, is_plain=False)
+        try:
+            await lease._adopt(row["lease"], sent_at)
+        except (QuorateError, asyncio.CancelledError):
+            self._client._resources.spawn(self._undo(row), REVOKING)
+            raise
+        return Item(self._client, self._name, row, lease, self._retries)
+
+    async def _undo_unknown(self, unknown: Unknown) -> None:
+        try:
+            done = await self._client.within(self._ttl).resolve(unknown)
+        finally:
+            self._client._forget(unknown)
+        if done and (row := done.get("results", [done])[-1].get("item")):
+            await self._undo(row)
+
+    async def _undo(self, row: Result) -> None:
+        """Return the item of a take that has failed. If this fails too, the claim expires."""
+        if row["state"] == "taken":
+            claim = {"queue": self._name, "number": row["number"], "fence": row["fence"]}
+            await self._client.call("queue_give_back", {**claim, "untried": True}, self._ttl)

@@ -13,6 +13,7 @@ from driver import Driver, serve
 
 import quorate
 from quorate import background, sync
+from quorate.sync.direct import BlockingAnswer
 
 MOST_THREADS = 256
 
@@ -84,8 +85,13 @@ class BlockingDriver(Driver):
         """Queue all writes before waiting, because a slow machine needs long for each answer."""
 
         def append_all():
-            post = self.db.blocking._direct._post
-            writes = [post("append", {"key": key, "value": f"{n},"}) for n in range(count)]
+            direct = self.db.blocking._direct
+            writes = []
+            for number in range(count):
+                arguments = {"key": key, "value": f"{number},"}
+                write = BlockingAnswer(direct._background, "append", arguments, direct._deadline)
+                direct._submit(write.call)
+                writes.append(write)
             for write in writes:
                 write.wait()
 

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import logging
+import math
 import sys
 from contextlib import aclosing
 
@@ -241,6 +242,17 @@ class Driver:
     async def put_for(self, key, value, ttl):
         await self.db.put(key, value, ttl=ttl / 1_000)
 
+    async def put_for_together(self, key, counter, ttl):
+        txn = quorate.Txn().put(key, "1", ttl=ttl / 1_000).increment(counter, ttl=ttl / 1_000)
+        await self.db.transaction(txn)
+
+    async def ttl(self, key):
+        left = await self.db.ttl(key)
+        return "for ever" if left == math.inf else left and math.ceil(left / 60)
+
+    async def touch(self, key, ttl):
+        return await self.db.touch(key, ttl=ttl / 1_000)
+
     async def scan_first(self, prefix, limit):
         return [pair(entry) async for entry in self.db.scan(prefix, limit=limit)]
 
@@ -288,7 +300,8 @@ class Driver:
         return self.db.queue(name, **self.options)
 
     async def queue_options(self, options):
-        self.options = {**options, "retry_delay": options.get("retry_delay", 0) / 1_000}
+        delay = options.get("retry_delay")
+        self.options = {**options, "retry_delay": delay and delay / 1_000}
 
     async def enqueue(self, name, value, delay=0):
         return await self.queue(name).put(value, delay=delay / 1_000)
@@ -310,6 +323,30 @@ class Driver:
 
     async def give_back(self, delay=None):
         await self.item.give_back(delay and delay / 1_000)
+
+    async def acknowledge_if_absent(self, key):
+        await self.item.acknowledge(quorate.Txn().if_absent(key).put(key, ""))
+
+    async def pass_on(self, name, value):
+        await self.item.acknowledge(quorate.Txn().enqueue(name, value))
+
+    async def give_back_failed(self, error):
+        await self.item.give_back(error=error)
+
+    async def give_back_untried(self):
+        await self.item.give_back_untried()
+
+    async def last_error(self):
+        return self.item.last_error
+
+    async def cancel(self, name, number):
+        return await self.queue(name).cancel(number)
+
+    async def queue_counts(self, name):
+        return await self.queue(name).counts()
+
+    async def queue_items(self, name):
+        return [f"{it.number} {it.state} {it.text}" async for it in self.queue(name).items()]
 
     async def attempts(self):
         return self.item.attempts

@@ -25,7 +25,7 @@ class Request:
 
     async def succeed(self, **fields):
         usual = {"revision": 1, "lease": self.id, "deleted": 1, "entries": [], "more": False}
-        await self.reply({"ok": {**usual, **fields}})
+        await self.reply({"ok": {**usual, "state": "turn", **fields}})
 
     async def refuse(self, code):
         await self.reply(error(code))

@@ -102,7 +102,7 @@ async def leased(db, recipe, name, count):
 
 @pytest.mark.parametrize("recipe", RECIPES)
 async def test_a_write_that_arrives_last_leaves_the_retry_alone(endpoints, recipe):
-    word = b"/taker" if recipe == "queue" else b"contender"
+    word = b"queue_take" if recipe == "queue" else b"contender"
     async with through_detour(endpoints, word) as (db, detour):
         await db.queue("last").put("item")
         first = asyncio.create_task(acquire(db, recipe, "last"))

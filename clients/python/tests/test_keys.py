@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support import SMALL_FILES, error, fake_node
+from support import SMALL_FILES
 
 import quorate
 from quorate import sync, testing
@@ -99,18 +99,13 @@ def test_a_key_with_a_ttl_has_one_lease_however_often_it_is_written(endpoints):
         assert leases(db) <= before
 
 
-async def test_a_ttl_works_at_a_node_that_cannot_end_empty_leases():
-    asked = []
-
-    def answer(name, _):
-        asked.append(name)
-        if name == "lease_end_when_empty":
-            return error("unsupported")
-        return {"ok": {"revision": 5, "succeeded": name == "put"}} if name != "hello" else None
-
-    async with fake_node(answer) as address, quorate.connect(address) as db:
-        assert await db.put("a", "1", ttl=600) == 5
-        assert not await db.put_if("a", "1", None, ttl=600)
-        await db.call("ping", {})
-        assert asked.count("lease_revoke") == 1
-        assert db.unresolved() == []
+async def test_each_write_with_a_ttl_is_one_request(endpoints):
+    async with quorate.connect(endpoints) as db:
+        before = db._session._last_id
+        await db.put("one/a", "", ttl=600)
+        await db.put_if("one/b", "", None, ttl=600)
+        await db.increment("one/c", ttl=600)
+        assert await db.touch("one/a")
+        assert db._session._last_id - before == 4
+        for key in ("one/a", "one/b", "one/c"):
+            assert 500 < await db.ttl(key) <= 600

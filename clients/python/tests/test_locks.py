@@ -1,7 +1,6 @@
 """A lock is held by a living program, or it is free."""
 
 import asyncio
-import dataclasses
 import inspect
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -152,8 +151,8 @@ async def test_waiting_continues_through_an_outage():
             await line_reaches(db, "out", 0)
 
 
-async def test_500_waiters_need_few_connections():
-    limits = "[limits]\nconnections_per_address = 8\n"
+async def test_500_waiters_need_no_second_connection():
+    limits = "[limits]\nconnections_per_address = 1\n"
     with testing.Cluster(more=SMALL_FILES + limits) as cluster:
         async with quorate.connect(cluster.endpoints) as db:
             fences = []
@@ -171,28 +170,6 @@ async def test_a_lock_is_passed_on_by_nodes_without_watches():
         async with quorate.connect(cluster.endpoints) as db:
             fences = await asyncio.gather(take(db.lock("poll")), take(db.lock("poll")))
             assert len(set(fences)) == 2
-
-
-async def test_a_place_without_a_lease_is_removed_unless_its_owner_lives(endpoints, monkeypatch):
-    async with quorate.connect(endpoints) as db, db.lease(LONG) as lease:
-        # Nodes refuse to store such places, so these only look as if they had no lease.
-        read_all = db.read_all
-
-        def without_lease(entry):
-            return dataclasses.replace(entry, lease=0) if entry.value == b"old" else entry
-
-        async def read_without_leases(prefix):
-            entries, revision = await read_all(prefix=prefix)
-            return [without_lease(entry) for entry in entries], revision
-
-        monkeypatch.setattr(db, "read_all", read_without_leases)
-        for dead in (0, 0xDEAD_0000):
-            await lease.put(f"lock/old/{dead:016x}", "old")
-        await take(db.lock("old", wait=0))
-        assert await line(db, "old") == []
-        await lease.put(f"lock/old/{lease.number:016x}", "old")
-        with pytest.raises(TimeoutError):
-            await take(db.lock("old", wait=0))
 
 
 def test_a_blocking_lease_takes_its_keys_along(endpoints):

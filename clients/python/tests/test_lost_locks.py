@@ -115,16 +115,11 @@ def test_a_thread_writes_again_after_another_has_left_its_block(endpoints):
 
 @pytest.mark.parametrize(("code", "error"), [("overloaded", Lost), ("timeout", quorate.Unknown)])
 async def test_a_write_is_not_sent_again_once_its_lock_is_lost(code, error):
-    async with manual_node("range", "append", "watch") as node, quorate.connect(node.address) as db:
+    async with manual_node("append") as node, quorate.connect(node.address) as db:
         lock = db.lock("a")
-        taking = asyncio.create_task(lock.acquire())
-        reading = await node.next()
-        place = {"create_revision": 1, "mod_revision": 1, "version": 1}
-        await reading.succeed(entries=[{**place, **node.all("put")[0].arguments}])
-        await taking
+        await lock.acquire()
         writing = asyncio.create_task(db.append("a", ""))
-        while (request := await node.next()).name != "append":
-            pass
+        request = await node.next()
         lock.lease._held_until = 0
         await request.refuse(code)
         with pytest.raises(error):

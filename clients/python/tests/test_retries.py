@@ -1,12 +1,14 @@
 """A failing item waits and finally moves to another queue."""
 
 import asyncio
+import contextlib
+import time
 
 import pytest
-from manual_node import until
+from manual_node import manual_node, until
 
 import quorate
-from quorate import Txn, sync, work_queue
+from quorate import Txn, sync
 
 
 @pytest.mark.parametrize(
@@ -26,7 +28,7 @@ async def test_racing_workers_move_an_item_once_after_its_attempts(endpoints, ca
 
     attempts = []
     async with quorate.connect(endpoints) as db:
-        queue = db.queue("race", max_attempts=3)
+        queue = db.queue("race", retry_delay=0, max_attempts=3)
         await queue.put("bad")
         await asyncio.gather(*[work() for _ in range(5)])
         await work()
@@ -35,35 +37,37 @@ async def test_racing_workers_move_an_item_once_after_its_attempts(endpoints, ca
         assert ["moved" in text for text in caplog.messages] == [True]
 
 
-async def test_the_end_of_a_wait_does_not_use_up_an_attempt(endpoints, monkeypatch):
-    async def first_page_at_once():
-        return page
-
-    async def claim_until_after_the_wait(*arguments):
-        item = await claim(*arguments)
-        await asyncio.sleep(work_queue.MIN_ASK_SECONDS + 0.1)
-        return item
-
+async def test_by_default_a_failing_item_waits_longer_each_time_and_keeps_its_error(endpoints):
     async with quorate.connect(endpoints) as db:
-        queue = db.queue("polled", max_attempts=1)
-        await queue.put("job")
-        page = await queue._first_page()
-        claim = queue._claim
-        monkeypatch.setattr(queue, "_first_page", first_page_at_once)
-        monkeypatch.setattr(queue, "_claim", claim_until_after_the_wait)
-        monkeypatch.setattr(work_queue, "MIN_CLAIM_SECONDS", 60)
-        assert (await queue.take(wait=0.05)).attempts == 1
+        queue = db.queue("growing")
+        await queue.put("bad")
+        for delay in (1, 2):
+            item = await queue.take(wait=30)
+            failed_at = time.time()
+            with contextlib.suppress(ValueError):
+                async with item:
+                    raise ValueError("no such address")
+            item = await queue.take(wait=30)
+            assert time.time() - failed_at > delay - 0.01
+            assert item.last_error == "ValueError: no such address"
+            await item.give_back_untried()
+
+
+async def test_the_end_of_a_wait_does_not_use_up_an_attempt(monkeypatch):
+    monkeypatch.setattr("quorate.work_queue.MIN_ASK_SECONDS", 50)
+    async with manual_node("queue_take") as node, quorate.connect(node.address) as db:
+        taking = asyncio.create_task(db.queue("a", ttl=600).take(wait=0.05))
+        request = await node.next()
+        await asyncio.sleep(0.1)
+        await request.succeed(item={"number": 1, "fence": 1, "lease": 1, "attempts": 1})
+        assert (await taking).attempts == 1
 
 
 @pytest.mark.parametrize("wait", [0, 0.05])
-async def test_a_wait_ends_although_a_claim_is_never_answered(endpoints, monkeypatch, wait):
-    async with quorate.connect(endpoints) as db:
-        queue = db.queue("unanswered")
-        await queue.put("job")
-        hasty = db.within(0.5).queue("unanswered")
-        monkeypatch.setattr(hasty, "_claim", lambda *_: asyncio.Event().wait())
+async def test_a_wait_ends_although_a_claim_is_never_answered(wait):
+    async with manual_node("queue_take") as node, quorate.connect(node.address) as db:
         with pytest.raises(TimeoutError):
-            await hasty.take(wait=wait)
+            await db.within(0.5).queue("a").take(wait=wait)
 
 
 async def test_a_worker_that_is_cancelled_twice_delays_its_item(endpoints, caplog, monkeypatch):
@@ -83,8 +87,7 @@ async def test_a_worker_that_is_cancelled_twice_delays_its_item(endpoints, caplo
         while working.cancel():
             await asyncio.sleep(0)
     async with quorate.connect(endpoints) as db:
-        assert await db.queue("cancelled").count() == (1, 1)
-        assert [entry.text async for entry in db.scan("queue/cancelled/")] == ["", "delayed"]
+        assert await db.queue("cancelled").counts() == (0, 0, 1)
     assert caplog.messages == []
 
 
@@ -109,19 +112,3 @@ async def test_a_worker_that_lost_its_claim_delays_nobody(endpoints):
         second = await queue.take()
         await first.give_back(600)
         assert await second.acknowledge()
-
-
-async def test_claims_and_delays_wake_no_waiter(endpoints):
-    async with quorate.connect(endpoints) as db:
-        queue = db.queue("quiet")
-        await queue.put("")
-        async with db.watch("queue/quiet/") as changes:
-            await (await queue.take()).give_back(600)
-            queued = await queue.put("", Txn().get("a"), delay=600)
-            assert (queued.number, len(queued.results)) == (2, 1)
-            await queue.put("free")
-            seen = []
-            while (change := await anext(changes)).value != b"free":
-                seen.append(change)
-        assert not queue._frees_item(seen)
-        assert queue._frees_item([*seen, change])

@@ -15,7 +15,7 @@ from ..errors import Lost, NotExecuted, Unknown
 from ..txn import Committed, Txn
 from ..watch import Change
 from ..wire import Entry
-from ..work_queue import Queued
+from ..work_queue import Counts, ListedItem, Queued
 from .client import Client, connect
 from .locks import Election, Lease, Lock
 from .registration import Registration
@@ -26,12 +26,14 @@ __all__ = [
     "Change",
     "Client",
     "Committed",
+    "Counts",
     "Election",
     "Entry",
     "Follow",
     "Item",
     "Leaders",
     "Lease",
+    "ListedItem",
     "Lock",
     "Lost",
     "NotExecuted",

@@ -6,7 +6,7 @@ import math
 import weakref
 from collections.abc import Callable, Coroutine, Generator, Iterable
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from .. import client as asynchronous
 from ..background import Background, PerProcess, Undo, drop_soon
@@ -15,16 +15,19 @@ from ..clock import Duration, as_limit, as_seconds
 from ..composed import Spent
 from ..dropping import Lifetime
 from ..errors import Unknown
-from ..retries import Retries
+from ..retries import retries_of
 from ..session import State
 from ..transport import FileName
 from ..txn import Committed, Txn
-from ..wire import Data, Entry, Name, Value, as_bytes, as_name, as_value
+from ..wire import Data, Entry, KeysToDelete, Name, Value, as_bytes, as_name, as_value
 from .direct import DirectClient, complete, iterate
 from .locks import Election, Lease, Lock
 from .registration import Registration
 from .streams import Follow, View, Watch
 from .work_queue import Queue
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 T = TypeVar("T")
 
@@ -103,8 +106,16 @@ class Client:
         return complete(self._direct.append(key, value))
 
     def increment(self, key: Data, by: int = 1, *, ttl: Duration | None = None) -> int:
-        """Add to a decimal number. Return the sum. A key that this creates ends after `ttl`."""
+        """Add to a decimal number. Return the sum. A key without an expiry ends after `ttl`."""
         return complete(self._direct.increment(key, by, ttl=ttl))
+
+    def ttl(self, key: Data) -> float | None:
+        """Return the seconds until a key expires: infinity if it never does, `None` if absent."""
+        return complete(self._direct.ttl(key))
+
+    def touch(self, key: Data, *, ttl: Duration | None = None) -> bool:
+        """Start a key's time to live again, or give it `ttl`. Return whether the key exists."""
+        return complete(self._direct.touch(key, ttl=ttl))
 
     def spend(self, key: Data, amount: int, txn: Txn | None = None) -> Spent:
         """Subtract from a balance that suffices, and execute `txn`. See `quorate.Client.spend`."""
@@ -114,19 +125,9 @@ class Client:
         """Remove a key. Return whether it existed."""
         return complete(self._direct.delete(key))
 
-    def delete_range(
-        self,
-        *,
-        prefix: Data | None = None,
-        start: Data | None = None,
-        end: Data | None = None,
-        to_end: bool = False,
-        all: bool = False,  # noqa: A002
-    ) -> int:
+    def delete_range(self, **keys: Unpack[KeysToDelete]) -> int:
         """Remove a range of keys at once. See `quorate.Client.delete_range`."""
-        return complete(
-            self._direct.delete_range(prefix=prefix, start=start, end=end, to_end=to_end, all=all)
-        )
+        return complete(self._direct.delete_range(**keys))
 
     def put_if(
         self,
@@ -231,12 +232,12 @@ class Client:
         name: Name,
         *,
         ttl: Duration = 10,
-        retry_delay: Duration = 0,
+        retry_delay: Duration | None = None,
         max_attempts: int | None = None,
         dead: Name | None = None,
     ) -> Queue:
         """Return a work queue. See `quorate.Client.queue`."""
-        return Queue(self, name, ttl, Retries.of(name, retry_delay, max_attempts, dead))
+        return Queue(self, name, ttl, retries_of(name, retry_delay, max_attempts, dead))
 
     def register(
         self, key: Data, value: Value, *, ttl: Duration = 10, wait: Duration | None = None

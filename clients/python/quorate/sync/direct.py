@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Generator
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from ..background import STUCK, STUCK_SECONDS, WAITS_FOR_ITSELF, Background
-from ..calls import Call, Then
+from ..calls import Call
 from ..client import Client
 from ..clock import Duration, as_seconds, now
 from ..dropping import Lifetime
@@ -76,10 +76,6 @@ class BlockingAnswer:
             return error
         return call.unknown(number, error.message)
 
-    def __await__(self) -> Generator[Any, None, Result]:
-        yield from ()
-        return self.wait()
-
 
 class DirectClient(Client):
     """A client whose calls block. Watches, leases and locks must not be made from it."""
@@ -95,16 +91,9 @@ class DirectClient(Client):
     ) -> Result:
         """Send a request, and block until it has ended."""
         limit = self._deadline if deadline is None else as_seconds(deadline)
-        return self._call(BlockingAnswer(self._background, name, arguments, limit))
-
-    async def _call_then(self, name: str, arguments: Arguments, then: Then) -> Result:
-        return self._call(BlockingAnswer(self._background, name, arguments, self._deadline), then)
-
-    def _call(self, answer: BlockingAnswer, then: Then | None = None) -> Result:
+        answer = BlockingAnswer(self._background, name, arguments, limit)
         try:
             self._submit(answer.call)
-            if then:
-                complete(then())
             return answer.wait()
         except BaseException as error:
             # Ctrl-C, or whatever a signal handler raises.
@@ -121,11 +110,6 @@ class DirectClient(Client):
         background = self._background
         if background.is_closing or not background.post(partial(self._session.submit, call)):
             call.answer.set_exception(background.gone())
-
-    def _post(self, name: str, arguments: Arguments) -> Awaitable[Result]:
-        answer = BlockingAnswer(self._background, name, arguments, self._deadline)
-        self._submit(answer.call)
-        return answer
 
     def _forget(self, unknown: Unknown) -> None:
         self._background.post(partial(self._session.doubts.forget, unknown))
