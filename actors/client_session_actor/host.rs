@@ -12,6 +12,7 @@ use quorate_protocol::wire::client::{
     Admin, ErrorCode, Failure, Hello, Op, OpResult, Relay, Request, Success, WatchOp, Welcome,
 };
 use quorate_state::kv::{Command, Page, ReadOp, WriteOp};
+use quorate_state::watch::refused_wait;
 
 use super::large_answers::expected_of;
 use super::{ClientSessionActor, Parts, count};
@@ -76,8 +77,10 @@ impl Host<'_> {
     }
 
     fn watch(&mut self, id: u64, op: WatchOp) -> Result<(), Failure> {
-        if let WatchOp::Begin(_) = op {
-            self.client.may_hold_more()?;
+        match op {
+            WatchOp::Begin(_) => self.client.may_hold_more()?,
+            WatchOp::Wait(_) => self.client.may_hold_more().map_err(refused_wait)?,
+            WatchOp::End(_) => {}
         }
         let inbox = || Inbox::Session(self.ctx.address().recipient());
         let connect = || self.client.watches(self.parts.number, inbox());

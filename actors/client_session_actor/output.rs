@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::tunnel::SignsOfLife;
-use quorate_protocol::wire::client::{OpResult, encode_answer, encode_reply, encode_watch_answer};
+use quorate_protocol::wire::client::{
+    OpResult, encode_answer, encode_notice, encode_reply, encode_watch_answer,
+};
 use quorate_state::watch::Notice;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -91,7 +93,7 @@ impl Output {
 
     /// Answers stay, because the connection closes only when all its requests are answered.
     pub(super) fn drop_events(&mut self) {
-        self.notices.retain(|(_, notice)| !matches!(notice, Notice::Event(_)));
+        self.notices.retain(|(_, notice)| !matches!(notice, Notice::Event(_) | Notice::Wait(_)));
     }
 
     /// A part of a long request has arrived, so the connection is not stalled.
@@ -178,6 +180,7 @@ impl Output {
                         answered(id, &result);
                         encode_watch_answer(&mut message, id, &result, gateway.store());
                     }
+                    Notice::Wait(state) => encode_notice(&mut message, id, state),
                     Notice::End(failure) => {
                         encode_short(&mut message, id, &Err(failure), gateway);
                     }

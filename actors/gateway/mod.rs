@@ -64,6 +64,7 @@ mod stream_memory;
 mod token_limits;
 pub(crate) mod tunnel;
 mod usage_queries;
+mod waits;
 mod watches;
 mod without_store;
 

@@ -3,18 +3,22 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use quorate_protocol::wire::client::{Failure, Op, Watch, WatchOp, Watched};
+use quorate_protocol::wire::client::{Failure, Op, Wait, Watch, WatchOp, Watched};
 use quorate_state::watch::StreamOp;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::{Client, Gateway, StreamMemory};
 use crate::budget::WATCH_BYTES;
-use crate::messages::{Attention, Inbox, Listener, WatchEnd, Watching};
+use crate::messages::{Attention, Inbox, Listener, Noticed, WatchEnd, Watching};
 use crate::monitoring::client_stats::{Activity, Meter, WatchCount};
 
 /// How many copies of its keys a watch may need: in its stream, in itself, and in the indexes.
 const KEY_COPIES: u64 = 4;
 
-/// The watches of one websocket or stream. They end when it is dropped.
+/// The websockets have the connection numbers below this one.
+const FIRST_STREAM: u64 = 1_000_000_000_000;
+
+/// The watches and waits of one websocket or stream. They end when it is dropped.
 ///
 /// Call [`Client::may_begin_watch`] and [`Client::may_hold_more`] before a watch is asked for, and
 /// [`Client::may_watch`] when the rights have changed. Report sent events to [`Self::sent`]: the node
@@ -64,6 +68,12 @@ impl Client {
         }
     }
 
+    /// Connects a client without a websocket to the watches, and returns where its notices arrive.
+    pub fn stream(&self) -> (Watches, UnboundedReceiver<Noticed>) {
+        let (sender, receiver) = unbounded_channel();
+        (self.watches(FIRST_STREAM + self.gateway.new_number(), Inbox::Stream(sender)), receiver)
+    }
+
     /// Checks that the caller has the right to a new watch.
     pub async fn may_begin_watch(&self, watch: &Watch) -> Result<(), Failure> {
         self.may(&begin(watch)).await
@@ -88,9 +98,13 @@ fn memory_of(watch: &Watch) -> u64 {
 }
 
 impl Watches {
-    /// Sends a websocket's request.
+    /// Sends a request of the native protocol.
     pub(crate) fn ask(&self, id: u64, op: WatchOp) {
-        self.count(if let WatchOp::Begin(begin) = &op { Some(&begin.watch) } else { None });
+        match &op {
+            WatchOp::Begin(begin) => self.count(Some(&begin.watch)),
+            WatchOp::Wait(wait) => self.count_wait(wait),
+            WatchOp::End(_) => self.count(None),
+        }
         self.send(Attention::Asked(id, op, Arc::clone(&self.listener)));
     }
 
@@ -113,6 +127,15 @@ impl Watches {
         let activity = watch.map(|watch| Activity::of_watch(&watch.keys));
         activity.iter().for_each(|activity| meter.asks_for_watch(activity));
         meter.count(|| activity.unwrap_or_else(|| Activity::named("unwatch")));
+    }
+
+    /// A wait takes at most the memory of a watch on its keys.
+    fn count_wait(&self, wait: &Wait) {
+        let memory = memory_of(&Watch::of(Watched::Prefix(wait.folder())));
+        self.asked.update(|(count, bytes)| (count + 1, bytes + memory));
+        if let Some(meter) = &self.meter {
+            meter.count(|| Activity::named("wait"));
+        }
     }
 
     /// Updates the memory that the watches count as. Call it when one may have begun or ended.

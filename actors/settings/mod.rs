@@ -222,7 +222,7 @@ impl Default for Queues {
             sessions: 10_000,
             sockets: 25_000,
             connections: 2_000,
-            connections_per_address: 256,
+            connections_per_address: 1_000_000,
             arriving_bytes: 256 << 20,
             list_bytes: 1 << 30,
             reply_bytes: 8 << 20,

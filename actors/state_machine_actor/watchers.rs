@@ -22,7 +22,7 @@ use crate::runtime::time_slice::Slice;
 use crate::runtime::{tasks, value_reads};
 use crate::settings::Queues;
 
-/// How often to check whether progress notices are due.
+/// How often to check whether progress notices are due, or wakes are unused.
 const PROGRESS: Duration = Duration::from_millis(100);
 
 /// The watches, and the recipient for each connection that has any.
@@ -118,7 +118,7 @@ impl Watchers {
     fn send(&self, notices: Notices) {
         let mut threads: BTreeMap<usize, (_, Vec<_>)> = BTreeMap::new();
         for (connection, notices) in notices {
-            self.note_failures(connection, &notices);
+            self.note_ends(connection, &notices);
             let Some(to) = self.listeners.get(&connection) else { continue };
             let (_, list) = threads.entry(to.thread.number).or_insert((&to.thread, Vec::new()));
             list.push((Arc::clone(to), Noticed(notices)));
@@ -126,19 +126,22 @@ impl Watchers {
         threads.into_values().for_each(|(thread, list)| thread.notices.do_send(Notify(list)));
     }
 
-    fn note_failures(&self, connection: u64, notices: &[(u64, Notice)]) {
-        let mut ends = 0;
+    /// Counts the watches and waits that end with these notices.
+    fn note_ends(&self, connection: u64, notices: &[(u64, Notice)]) {
+        let mut failed = 0;
+        let mut woken = 0;
         for (_, notice) in notices {
             if let Notice::End(failure) | Notice::Answer(Err(failure)) = notice {
                 self.state.note_failure(failure);
-                ends += usize::from(matches!(notice, Notice::End(_)));
             }
+            failed += usize::from(matches!(notice, Notice::End(_)));
+            woken += usize::from(matches!(notice, Notice::Wait(state) if state.is_final()));
         }
-        if ends > 0 {
+        if failed + woken > 0 {
             if let Some(it) = self.listeners.get(&connection) {
-                it.count_watches(-ends.cast_signed());
+                it.count_watches(-(failed + woken).cast_signed());
             }
-            self.ended(connection, ends, WatchEnd::Compacted);
+            self.ended(connection, failed, WatchEnd::Compacted);
         }
     }
 }
@@ -190,7 +193,7 @@ impl StateMachineActor {
         }
     }
 
-    /// Runs the periodic check while there are watches, and for a while after the last one ends.
+    /// Runs the periodic check while there are watches or waits, and for a while after the last watch.
     fn tend_watches(&mut self, ctx: &mut Context<Self>) {
         if self.watchers.publisher.is_at_rest() || self.watchers.is_check_scheduled {
             return;
@@ -200,6 +203,8 @@ impl StateMachineActor {
             let Self { watchers, parts, state, metrics, .. } = actor;
             watchers.is_check_scheduled = false;
             watchers.publisher.rest(&mut state.write());
+            let wakes = watchers.publisher.recheck_waits(&state.read(), parts.clock.now());
+            watchers.send(wakes);
             state.watches.set(watchers.publisher.shares().clone());
             metrics.watch_lag.set(watchers.publisher.lag().cast_signed());
             // A node that is cut off does not know how stale its state is.

@@ -394,6 +394,7 @@ impl Client {
             Command::Describe { .. }
             | Command::CheckOutage { .. }
             | Command::Resolve { .. }
+            | Command::Wait { .. }
             | Command::AwaitWelcome { .. } => Ok(()),
         };
         match self.commands.try_send(Command::Call { op, deadline, reply, blocks }) {
@@ -406,12 +407,16 @@ impl Client {
         }
     }
 
+    /// Passes a command without an effect to the client's task.
+    pub(crate) async fn command(&self, command: Command) -> Result<(), Error> {
+        self.commands.send(command).await.map_err(|_| stopped(false))
+    }
+
     /// Waits until a node has accepted the client.
     pub(crate) async fn await_welcome(&self) -> Result<(), Error> {
         let (reply, outcome) = oneshot::channel();
         let deadline = Instant::now() + self.deadline();
-        let command = Command::AwaitWelcome { deadline, reply: Reply::one(reply) };
-        self.commands.send(command).await.map_err(|_| stopped(false))?;
+        self.command(Command::AwaitWelcome { deadline, reply: Reply::one(reply) }).await?;
         outcome.await.map_or_else(|_| Err(stopped(false)), result).map(drop)
     }
 
@@ -432,8 +437,7 @@ impl Client {
     /// The connection, and the store of the node that most recently accepted the client.
     pub(crate) async fn describe(&self) -> Result<(Connection, StoreId), Error> {
         let (reply, answer) = oneshot::channel();
-        let sent = self.commands.send(Command::Describe { reply }).await;
-        sent.map_err(|_| stopped(false))?;
+        self.command(Command::Describe { reply }).await?;
         answer.await.map_err(|_| stopped(false))
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_protocol::client::{Action, Outcome, Resume, Session};
 use quorate_protocol::types::{Moment, NodeId, StoreId};
-use quorate_protocol::wire::client::{Limits, Op, Success};
+use quorate_protocol::wire::client::{Limits, Op, Success, Wait};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -23,6 +23,7 @@ use crate::link::{Link, reason_to_leave};
 use crate::socket::Event;
 use crate::stale::StaleReads;
 use crate::token_rotation::Rotation;
+use crate::waiting::{Waiter, Waiters};
 
 /// How often a client asks for the members, so that it hears of new ones without reconnecting.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(30);
@@ -34,6 +35,8 @@ pub(crate) enum Command {
     Call { op: Op, deadline: Instant, reply: Reply, blocks: Vec<Arc<Block>> },
     /// Resolves a write whose outcome was unknown.
     Resolve { session: u64, id: u64, deadline: Instant, reply: Reply, blocks: Vec<Arc<Block>> },
+    /// Begins a wait, which lasts for as long as the waiter has a receiver.
+    Wait { wait: Wait, waiter: Waiter },
     /// Asks for the members, but replies as soon as a node has accepted the client.
     AwaitWelcome { deadline: Instant, reply: Reply },
     /// Asks whether no node has served the client for a long time.
@@ -73,6 +76,7 @@ pub(crate) struct Driver {
     members_due: Option<Instant>,
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
+    waiters: Waiters,
     guarded: GuardedWrites,
     origin: Instant,
     suspends: Suspends,
@@ -83,6 +87,8 @@ enum Wake {
     Socket(Event),
     Probe(Event),
     Side(Event),
+    /// The caller of the wait with this token has dropped it.
+    Dropped(u64),
     Due,
 }
 
@@ -108,6 +114,7 @@ impl Driver {
             members_due: follows_members.then(|| Instant::now() + MEMBERS_INTERVAL),
             commands,
             waiting,
+            waiters: Waiters::default(),
             guarded: GuardedWrites::default(),
             origin: Instant::now(),
             suspends: Suspends::new(),
@@ -128,6 +135,7 @@ impl Driver {
                 event = self.link.event() => Wake::Socket(event),
                 event = self.probe.event() => Wake::Probe(event),
                 event = self.stale.side_event() => Wake::Side(event),
+                Some(token) = self.waiters.next_dropped() => Wake::Dropped(token),
                 () = sleep_until(wake_at) => Wake::Due,
             };
             if self.suspends.has_woken_up() {
@@ -154,6 +162,7 @@ impl Driver {
                     let now = self.now();
                     self.stale.handle_side_event(&mut self.session, now, event);
                 }
+                Wake::Dropped(token) => self.session.end_wait(self.now(), token),
                 Wake::Due => {
                     let now = self.now();
                     self.session.tick(now);
@@ -222,6 +231,9 @@ impl Driver {
                             reason: FORGOTTEN.to_owned(),
                         }),
                     }
+                }
+                Command::Wait { wait, waiter } => {
+                    self.waiters.add(self.session.wait(now, wait), waiter);
                 }
                 Command::AwaitWelcome { deadline, reply } => {
                     let token = self.session.submit(now, Op::Members, self.moment(deadline));
@@ -303,6 +315,7 @@ impl Driver {
                 }
                 Action::Disconnect => self.link.leave(&reason_to_leave(frame)),
                 Action::Send(message) => self.link.send(message),
+                Action::Waited { token, result } => self.waiters.report(token, result),
                 Action::Complete { token, outcome } => {
                     if matches!(outcome, Outcome::Unknown { .. }) {
                         self.rotation.last_unknown = self.now();

@@ -142,6 +142,7 @@ mod unset_arguments;
 mod view;
 mod wait_limits;
 mod wait_queue;
+mod waiting;
 mod watching;
 
 #[doc(hidden)]

@@ -144,7 +144,8 @@ impl Lock {
     ///
     /// # Errors
     /// If joining the queue fails; see [`Client::call`]. After joining, the call waits through
-    /// outages. The error is never [`Error::Unknown`].
+    /// outages. `too_large` if the node has no room for another wait. The error is never
+    /// [`Error::Unknown`].
     pub async fn acquire(&self) -> Result<Held, Error> {
         self.queue.acquire(&self.holder).await
     }

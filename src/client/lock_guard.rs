@@ -3,13 +3,14 @@
 use std::future::Future;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{EventKind, Watch, Watched, with_slots};
+use quorate_protocol::wire::client::with_slots;
 
 use crate::lease::{Lease, Lost};
 use crate::lease_deadline::LeaseDeadline;
 use crate::owned_task::Task;
-use crate::runtime::{sleep, timeout};
-use crate::wait_limits::{PAUSE, RELEASE_WAIT, is_temporary};
+use crate::runtime::timeout;
+use crate::wait_limits::RELEASE_WAIT;
+use crate::waiting::Waiting;
 use crate::{Client, Committed, Error, Txn, clock};
 
 /// Why work that needs a lock did not start or did not finish.
@@ -50,12 +51,12 @@ pub struct Held {
     key: Bytes,
     fence: u64,
     slots: usize,
-    _key_watch: Option<Task>,
+    _removal: Option<Task>,
 }
 
 impl Held {
     pub(crate) fn new(client: Client, lease: Lease, key: Bytes, fence: u64) -> Self {
-        Self { client, lease, key, fence, slots: 1, _key_watch: None }
+        Self { client, lease, key, fence, slots: 1, _removal: None }
     }
 
     /// Makes this the guard of one of a semaphore's slots.
@@ -67,13 +68,10 @@ impl Held {
         &self.client
     }
 
-    /// Watches the lock's key, so that its removal is noticed before the next renewal.
-    pub(crate) fn with_key_watch(mut self) -> Self {
-        let client = self.client.clone();
-        let key = self.key.clone();
-        let validity = self.lease.validity().clone();
-        self._key_watch =
-            Some(Task::spawn(self.client.runtime(), watch_key(client, key, self.fence, validity)));
+    /// Goes on with the wait of this place, so that its removal is noticed before the next renewal.
+    pub(crate) fn noticing_removal(mut self, waiting: Waiting) -> Self {
+        let notice = notice_removal(waiting, self.key.clone(), self.lease.validity().clone());
+        self._removal = Some(Task::spawn(self.client.runtime(), notice));
         self
     }
 
@@ -197,30 +195,11 @@ impl Held {
     }
 }
 
-/// Marks the lease as lost when the key is deleted. If no watch is possible, renewals still notice
-/// a revoked lease.
-async fn watch_key(client: Client, key: Bytes, fence: u64, validity: LeaseDeadline) {
-    let mut seen = fence;
-    while let Err(error) = removal(&client, &key, seen).await {
-        if !is_temporary(&error) {
-            return;
-        }
-        sleep(PAUSE).await;
-        // The delete event may have been compacted.
-        if let Ok(read) = client.get(key.clone()).await {
-            if read.entry.is_none_or(|entry| entry.create_revision != fence) {
-                break;
-            }
-            seen = read.revision;
-        }
+/// Marks the lease as lost when the key is deleted. If the node refuses the wait, renewals still
+/// notice a revoked lease.
+async fn notice_removal(waiting: Waiting, key: Bytes, validity: LeaseDeadline) {
+    match waiting.end().await {
+        Ok(()) => validity.end(),
+        Err(error) => log::warn!("a removal of {} will go unnoticed: {error}", key.escape_ascii()),
     }
-    validity.end();
-}
-
-/// Waits until the key is removed after that revision.
-async fn removal(client: &Client, key: &Bytes, revision: u64) -> Result<(), Error> {
-    let filters = vec![EventKind::Delete];
-    let watch =
-        Watch { from_revision: revision + 1, filters, ..Watch::of(Watched::Key(key.clone())) };
-    client.watch(watch).await?.next().await.map(drop)
 }

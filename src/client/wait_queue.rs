@@ -7,23 +7,21 @@
 //! A semaphore's contender ends its value with its number of slots, and every other contender has
 //! one slot. Nobody holds beside an earlier contender with another number. Clients that know no
 //! semaphores wait until they are first, so they follow this rule too.
+//!
+//! The node applies these rules, and tells each contender when it holds.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
+use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Wait, WaitState};
 use quorate_protocol::wire::client::{is_wait_queue_key, name_and_slots, with_slots};
 
 use crate::lease::{is_gone, too_slow};
 use crate::lock_guard::Held;
-use crate::runtime::sleep;
+use crate::runtime::{sleep, timeout};
 use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
-use crate::{Client, Error, ErrorCode, EventKind, Txn};
-
-/// A waiter polls if it cannot start a watch, as when the connection has too many watches. Each
-/// waiter ahead of it adds this much to its polling interval, so that a long queue does not keep
-/// the cluster busy.
-const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
+use crate::waiting::Waiting;
+use crate::{Client, Error, ErrorCode};
 
 /// The number of hex digits of the lease number at the end of a key.
 const NUMBER: usize = 16;
@@ -53,13 +51,21 @@ pub(crate) struct WaitQueue {
     pub(crate) ttl: Duration,
 }
 
-/// What a waiter has found.
-enum Step {
-    Holds,
-    LostPlace,
-    Refused(Error),
-    /// The queue must be read again.
-    Advanced,
+/// A place in the queue, and the node's word on it. Dropping it leaves the queue.
+struct Place {
+    held: Held,
+    waiting: Waiting,
+}
+
+impl Place {
+    /// The node's next word on the place. A place whose lease is lost is gone.
+    async fn next(&mut self) -> Result<WaitState, Error> {
+        self.held.lease().during(self.waiting.next()).await.unwrap_or(Ok(WaitState::Gone))
+    }
+
+    fn into_holder(self) -> Held {
+        self.held.noticing_removal(self.waiting)
+    }
 }
 
 impl WaitQueue {
@@ -69,9 +75,9 @@ impl WaitQueue {
 
     /// Waits for the lock without a time limit. Dropping the future leaves the queue.
     pub(crate) async fn acquire(&self, value: &Bytes) -> Result<Held, Error> {
-        let mut held = self.join(value).await?;
-        self.wait_and_rejoin(&mut held, value).await?;
-        Ok(held.with_key_watch())
+        let mut place = self.join(value).await?;
+        self.await_turn(&mut place, value).await?;
+        Ok(place.into_holder())
     }
 
     /// Waits for the lock until `limit`, then gives up and leaves the queue.
@@ -81,66 +87,67 @@ impl WaitQueue {
         limit: Limit,
     ) -> Result<Option<Held>, Error> {
         let first = limit.for_first_attempt();
-        let Some(mut held) = first.run(self.join(value)).await.transpose()? else {
+        let Some(mut place) = first.run(self.join(value)).await.transpose()? else {
             return Ok(None);
         };
-        let is_free = first.run(self.has_turn(&held)).await == Some(Ok(true));
-        if is_free || limit.run(self.wait_and_rejoin(&mut held, value)).await.transpose()?.is_some()
-        {
-            return Ok(Some(held.with_key_watch()));
+        let is_free = first.run(place.next()).await.transpose()? == Some(WaitState::Turn);
+        if is_free || limit.run(self.await_turn(&mut place, value)).await.transpose()?.is_some() {
+            return Ok(Some(place.into_holder()));
         }
-        held.leave().await;
+        place.held.leave().await;
         Ok(None)
     }
 
     /// Takes the lock only if it is free now.
     pub(crate) async fn try_acquire(&self, value: &Bytes) -> Result<Option<Held>, Error> {
-        let (queue, _) = self.read().await?;
+        // A lock that is held costs no write.
+        let queue = self.read().await?;
         self.check_slots(&queue)?;
         if !has_room(&queue, self.slots) {
             return Ok(None);
         }
         for _ in 0..LEASE_ATTEMPTS {
-            let held = self.join(value).await?;
-            if self.has_turn(&held).await? {
-                return Ok(Some(held.with_key_watch()));
-            }
-            if !held.is_lost() {
-                held.leave().await;
-                return Ok(None);
+            let mut place = self.join(value).await?;
+            let Ok(state) = timeout(self.client.deadline(), place.next()).await else {
+                let reason = "no node said whether the lock is free before the deadline".to_owned();
+                return Err(Error::Unreachable { reason });
+            };
+            match state? {
+                WaitState::Turn => return Ok(Some(place.into_holder())),
+                WaitState::Gone => {}
+                WaitState::Waiting | WaitState::Ready => {
+                    place.held.leave().await;
+                    return Ok(None);
+                }
             }
         }
         Err(too_slow())
     }
 
     pub(crate) async fn contenders(&self) -> Result<Vec<Contender>, Error> {
-        let (entries, _) = self.entries().await?;
-        Ok(contenders(&in_order(&self.prefix, entries)))
-    }
-
-    async fn has_turn(&self, held: &Held) -> Result<bool, Error> {
-        let (queue, _) = self.read().await?;
-        self.check_slots(&queue)?;
-        Ok(ahead(&queue, held).is_some_and(|ahead| has_room(ahead, self.slots)) && !held.is_lost())
+        Ok(contenders(&self.read().await?))
     }
 
     /// Waits for the lock, and rejoins the queue whenever the place is lost, as in an outage.
-    async fn wait_and_rejoin(&self, held: &mut Held, value: &Bytes) -> Result<(), Error> {
-        while !self.wait(held).await? {
-            match self.join(value).await {
-                Ok(place) => *held = place,
-                Err(error) if is_temporary(&error) => {
-                    log::info!("{}: still waiting: {error}", self.prefix);
-                    sleep(PAUSE).await;
-                }
-                Err(error) => return Err(error),
+    async fn await_turn(&self, place: &mut Place, value: &Bytes) -> Result<(), Error> {
+        loop {
+            match place.next().await? {
+                WaitState::Turn => return Ok(()),
+                WaitState::Waiting | WaitState::Ready => {}
+                WaitState::Gone => match self.join(value).await {
+                    Ok(next) => *place = next,
+                    Err(error) if is_temporary(&error) => {
+                        log::info!("{}: still waiting: {error}", self.prefix);
+                        sleep(PAUSE).await;
+                    }
+                    Err(error) => return Err(error),
+                },
             }
         }
-        Ok(())
     }
 
     /// Joins the end of the queue.
-    async fn join(&self, value: &Bytes) -> Result<Held, Error> {
+    async fn join(&self, value: &Bytes) -> Result<Place, Error> {
         self.check_slots(&[])?;
         for _ in 0..LEASE_ATTEMPTS {
             let lease = self.client.lease_of(self.ttl).await?;
@@ -150,61 +157,13 @@ impl WaitQueue {
                 written => {
                     // After an unknown outcome the lease is dropped, which removes the key.
                     let fence = written.map_err(Error::before_main_write)?.revision;
-                    let held = Held::new(self.client.clone(), lease, key, fence);
-                    return Ok(held.among(self.slots));
+                    let turn = Wait::Turn { place: key.clone(), fence, slots: self.slots as u64 };
+                    let held = Held::new(self.client.clone(), lease, key, fence).among(self.slots);
+                    return Ok(Place { held, waiting: self.client.begin_wait(turn).await? });
                 }
             }
         }
         Err(too_slow())
-    }
-
-    /// Waits for the lock. Returns false if the place in the queue is lost.
-    async fn wait(&self, held: &Held) -> Result<bool, Error> {
-        let turn = async {
-            loop {
-                match self.step(held).await {
-                    Ok(Step::Holds) => return Ok(true),
-                    Ok(Step::LostPlace) => return Ok(false),
-                    Ok(Step::Refused(error)) => return Err(error),
-                    Ok(Step::Advanced) => {}
-                    Err(error) => {
-                        log::info!("{}: still waiting: {error}", self.prefix);
-                        sleep(PAUSE).await;
-                    }
-                }
-            }
-        };
-        held.lease().during(turn).await.unwrap_or(Ok(false))
-    }
-
-    /// Reads the queue, and if need be waits until enough contenders ahead have left.
-    async fn step(&self, held: &Held) -> Result<Step, Error> {
-        let (queue, revision) = self.read().await?;
-        if let Err(error) = self.check_slots(&queue) {
-            return Ok(Step::Refused(error));
-        }
-        let Some(ahead) = ahead(&queue, held) else { return Ok(Step::LostPlace) };
-        let place = ahead.len();
-        // With one slot, each waiter watches only its predecessor, so a release wakes one waiter.
-        let (keys, mut ahead) = match ahead {
-            _ if has_room(ahead, self.slots) => return Ok(Step::Holds),
-            [.., last] if self.slots == 1 => (Watched::Key(last.key.clone()), vec![last.clone()]),
-            _ => (Watched::Prefix(self.prefix.clone().into()), ahead.to_vec()),
-        };
-        let filters = vec![EventKind::Delete];
-        let watch = Watch { from_revision: revision + 1, filters, ..Watch::of(keys) };
-        let mut watching = match self.client.watch(watch).await {
-            Ok(watching) => watching,
-            Err(error) => {
-                sleep(PAUSE_PER_PLACE * u32::try_from(place).unwrap_or(u32::MAX)).await;
-                return Err(error);
-            }
-        };
-        while !has_room(&ahead, self.slots) {
-            let Events { events, .. } = watching.next().await?;
-            ahead.retain(|other| events.iter().all(|event| event.entry.key != other.key));
-        }
-        Ok(Step::Advanced)
     }
 
     /// Refuses another number of slots than that of the queue's first contender.
@@ -222,46 +181,33 @@ impl WaitQueue {
         Err(Error::refused(ErrorCode::BadRequest, &text))
     }
 
-    /// Returns the queue in order, and the revision at which it was read.
-    async fn read(&self) -> Result<(Vec<KeyValue>, u64), Error> {
-        loop {
-            let (entries, revision) = self.entries().await?;
-            let lacks_lease = |entry: &&KeyValue| {
-                entry.lease == 0
-                    && entry.key.len() == self.prefix.len() + NUMBER
-                    && is_wait_queue_key(&entry.key)
-            };
-            match entries.iter().find(lacks_lease) {
-                Some(place) => self.repair(place).await.map_err(Error::before_main_write)?,
-                None => return Ok((in_order(&self.prefix, entries), revision)),
-            }
+    /// Returns the queue in order.
+    async fn read(&self) -> Result<Vec<KeyValue>, Error> {
+        let range = Range::of(KeyRange::prefix(self.prefix.clone()));
+        let (mut entries, _) = self.client.read_whole_range(range).await?;
+        for entry in entries.iter_mut().filter(|entry| entry.lease == 0) {
+            entry.lease = self.named_lease(&entry.key).await?.unwrap_or(0);
         }
+        Ok(in_order(&self.prefix, entries))
     }
 
-    async fn entries(&self) -> Result<(Vec<KeyValue>, u64), Error> {
-        self.client.read_whole_range(Range::of(KeyRange::prefix(self.prefix.clone()))).await
-    }
-
-    /// Stored data needs this: a place without a lease would block the line for ever. Its owner may
-    /// still hold the lock, so the key is attached to the lease in its name, and deleted only if
-    /// that lease is gone.
-    async fn repair(&self, place: &KeyValue) -> Result<(), Error> {
-        let unchanged = Txn::new().if_mod_revision(&place.key, place.mod_revision);
-        let digits = String::from_utf8_lossy(&place.key[self.prefix.len()..]);
-        if let Ok(lease @ 1..) = u64::from_str_radix(&digits, 16) {
-            let attach = unchanged.clone().put_on(lease, &place.key, &place.value);
-            match self.client.transaction(attach).await {
-                Err(error) if is_gone(&error) => {}
-                attached => return attached.map(drop),
-            }
+    /// Stored data needs this: a place without a lease counts while the lease in its name exists.
+    async fn named_lease(&self, key: &[u8]) -> Result<Option<u64>, Error> {
+        let digits = String::from_utf8_lossy(&key[self.prefix.len()..]);
+        let number = u64::from_str_radix(&digits, 16).ok();
+        let Some(lease @ 1..) = number.filter(|_| is_own_place(&self.prefix, key)) else {
+            return Ok(None);
+        };
+        match self.client.lease_info(lease).await {
+            Err(error) if is_gone(&error) => Ok(None),
+            found => found.map(|_| Some(lease)),
         }
-        self.client.transaction(unchanged.delete(&place.key)).await.map(drop)
     }
 }
 
-/// The contenders before `held`; `None` if it has lost its place.
-fn ahead<'a>(queue: &'a [KeyValue], held: &Held) -> Option<&'a [KeyValue]> {
-    queue.get(..queue.iter().position(|entry| entry.key == held.key())?)
+/// Whether a key under `prefix` is a place in that queue, as Quorate's clients write it.
+fn is_own_place(prefix: &str, key: &[u8]) -> bool {
+    key.len() == prefix.len() + NUMBER && is_wait_queue_key(key)
 }
 
 /// Whether a contender with that many slots may hold the lock beside those ahead of it.
@@ -273,7 +219,7 @@ fn has_room(ahead: &[KeyValue], slots: usize) -> bool {
 /// `a`, and are skipped. etcd's clients write their lease without leading zeros.
 pub(crate) fn in_order(prefix: &str, entries: impl IntoIterator<Item = KeyValue>) -> Vec<KeyValue> {
     let is_place = |KeyValue { key, lease, .. }: &KeyValue| {
-        *lease != 0 && (key.len() == prefix.len() + NUMBER || *key == format!("{prefix}{lease:x}"))
+        *lease != 0 && (is_own_place(prefix, key) || *key == format!("{prefix}{lease:x}"))
     };
     let mut queue: Vec<KeyValue> = entries.into_iter().filter(is_place).collect();
     queue.sort_by_key(|entry| entry.create_revision);

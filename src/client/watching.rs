@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorate_protocol::client::{Config, Watcher, WatcherAction};
+use quorate_protocol::client::{Config, Symptom, Watcher, WatcherAction};
 use quorate_protocol::types::Moment;
-use quorate_protocol::wire::client::{Begin, Events, KeyRange, Watched};
+use quorate_protocol::wire::client::{Begin, ErrorCode, Events, KeyRange, Replies, Watched};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -35,6 +35,9 @@ pub(crate) const BURST_BYTES: usize = 32 << 20;
 
 /// The estimated memory of a reply, excluding its events.
 const REPLY_BYTES: usize = 256;
+
+/// How often the log says that a limit keeps the watches from running.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The events of one revision, or the error that ended the watch.
 type Item = Result<Events, Error>;
@@ -213,6 +216,9 @@ struct Driver {
     listeners: HashMap<u64, Listener>,
     /// One future per paused watch, which completes when its buffer has room again.
     paused: FuturesUnordered<Room>,
+    /// Why a node last refused the connection or a watch for a limit, unless one has begun since.
+    limit: Option<String>,
+    warned: Option<Instant>,
     origin: Instant,
 }
 
@@ -236,7 +242,7 @@ impl Driver {
         let watcher = Watcher::new(Config { silence, ..config }, Moment(0));
         let origin = Instant::now();
         let link = Link::new("watch connection", credentials);
-        Self { watcher, link, commands, listeners, paused, origin }
+        Self { watcher, link, commands, listeners, paused, limit: None, warned: None, origin }
     }
 
     /// Runs until no client and no watch is left.
@@ -264,7 +270,12 @@ impl Driver {
                 }
                 Wake::Socket(Event::Frame(bytes)) => self.watcher.frame(now, frame.insert(bytes)),
                 Wake::Socket(Event::Arriving) => self.watcher.frame(now, &Bytes::new()),
-                Wake::Socket(Event::Lost(_)) => self.watcher.disconnected(now),
+                Wake::Socket(Event::Lost(reason)) => {
+                    if Symptom::all_in(&reason).contains(&Symptom::TooManyConnections) {
+                        self.report_limit(reason);
+                    }
+                    self.watcher.disconnected(now);
+                }
             }
             self.carry_out(frame.as_ref());
         }
@@ -281,7 +292,7 @@ impl Driver {
                     self.watcher.follow(now, token, begin);
                 }
                 Command::Explain { token, to } => {
-                    if let Some(why) = self.watcher.last_refusal(token) {
+                    if let Some(why) = self.watcher.last_refusal(token).or(self.limit.as_deref()) {
                         drop(to.send(why.to_owned()));
                     }
                 }
@@ -306,7 +317,12 @@ impl Driver {
                 WatcherAction::Disconnect if self.listeners.is_empty() => {
                     self.link.leave("no watch is left");
                 }
-                WatcherAction::Disconnect => self.link.leave(&reason_to_leave(frame)),
+                WatcherAction::Disconnect => {
+                    if let Some(why) = frame.and_then(overload_in) {
+                        self.report_limit(why);
+                    }
+                    self.link.leave(&reason_to_leave(frame));
+                }
                 WatcherAction::Send(message) => self.link.send(message),
                 WatcherAction::Told { token, events } => self.deliver(token, events),
                 WatcherAction::Began { token, revision } => self.begin(token, Ok(revision)),
@@ -315,7 +331,17 @@ impl Driver {
         }
     }
 
+    /// Unlike an outage, a limit does not pass by itself, so the program's owner must hear of it.
+    fn report_limit(&mut self, why: String) {
+        if self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
+            self.warned = Some(Instant::now());
+            log::warn!("watches and views get no changes until a node has room for them: {why}");
+        }
+        self.limit = Some(why);
+    }
+
     fn begin(&mut self, token: u64, began: Result<u64, Error>) {
+        self.limit = None;
         let began_to = self.listeners.get_mut(&token).and_then(|to| to.began.take());
         if let Some(to) = began_to {
             drop(to.send(began));
@@ -349,6 +375,12 @@ impl Driver {
             None => drop(tokio::spawn(async move { listener.events.send(Err(error)).await })),
         }
     }
+}
+
+/// The text of a message's refusal for a limit, if it has one.
+fn overload_in(frame: &Bytes) -> Option<String> {
+    let mut failures = Replies::new(frame).filter_map(|reply| reply.ok()?.result.err());
+    failures.find(|failure| failure.code == ErrorCode::Overloaded).map(|failure| failure.message)
 }
 
 /// Converts a range to the form that a watch takes.

@@ -86,8 +86,11 @@ impl Clients {
         if total >= most + spare {
             return Some(too_many_connections(total, most));
         }
-        let here = open.sessions.values().filter(|(address, _)| *address == from).count();
         let most = settings.queues.connections_per_address;
+        if total < most {
+            return None;
+        }
+        let here = open.sessions.values().filter(|(address, _)| *address == from).count();
         (here >= most + spare).then(|| format!("{here} connections from your address, the limit is {most} (limits.connections_per_address)"))
     }
 

@@ -156,7 +156,7 @@ fn result(success: &Success) -> Option<Value> {
             json!({ "revision": revision, "index": index, "number": number })
         }
         Success::Range { .. } | Success::DeleteRange { .. } => return None,
-        Success::Transaction { .. } | Success::Watch { .. } => return None,
+        Success::Transaction { .. } | Success::Wait(_) | Success::Watch { .. } => return None,
         Success::Lease(_)
         | Success::Leases(_)
         | Success::Queue { .. }

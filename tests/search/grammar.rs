@@ -65,6 +65,8 @@ const NATIVE: Rules = &[
         "prefix|key|start=key from_revision=revision? filters=[put/delete]~ return_previous! \
          omit_long_previous! progress_ms=time~",
     ),
+    ("wait", "queue=name"),
+    ("wait", "place=key fence=revision slots=number~"),
     ("unwatch", "watch=number"),
 ];
 

@@ -58,6 +58,7 @@ fn weight(success: &Success) -> usize {
         | Success::Increment { .. }
         | Success::Lease(_)
         | Success::Compact { .. }
+        | Success::Wait(_)
         | Success::Watch { .. } => 0,
     }
 }

@@ -178,7 +178,7 @@ impl Default for Metrics {
             repacked_bytes: registered(&mut all, "repacked_bytes", "Bytes moved in memory"),
             applied_entries: registered(&mut all, "applied_entries", "Entries applied"),
             connections: registered(&mut all, "client_connections", "Connections of clients"),
-            watches: registered(&mut all, "client_watches", "Watches of clients"),
+            watches: registered(&mut all, "client_watches", "Watches and waits of clients"),
             watch_ends: registered(&mut all, "watch_ends", "Watches that have ended, by reason"),
             watch_lag: registered(&mut all, "watch_lag_revisions", "The slowest watch's lag"),
             leases: registered(&mut all, "store_leases", "Leases"),

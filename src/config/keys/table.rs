@@ -281,9 +281,10 @@ pub const KEYS: &[Key] = &[
     .if_unset(Unset::FitsMemory),
     key(
         "limits.connections_per_address",
-        int(256, 1, 100_000, "connections"),
-        "How many connections with a session may come from one address.",
-    ),
+        int(1_000_000, 1, 1_000_000, "connections"),
+        "The most websockets from one address. Forked workers, and all clients behind a proxy, share an address.",
+    )
+    .if_unset(Unset::Means("only limits.connections applies")),
     key(
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
@@ -332,7 +333,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.watches",
         int(1_000_000, 1, 10_000_000, "watches"),
-        "The most watches on a node. Further watches are refused as `overloaded`, and the client tries another node.",
+        "The most watches on a node, including clients that wait for a lock or an item. Further watches are refused as `overloaded`, and the client tries another node. Further waits fail.",
     )
     .if_unset(Unset::FitsMemory),
     key(

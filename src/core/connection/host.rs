@@ -150,7 +150,7 @@ pub enum Action {
     Status,
     /// List the members.
     Members,
-    /// Begin or end a watch. A later answer goes to the client directly: see
+    /// Begin or end a watch or a wait. A later answer goes to the client directly: see
     /// [`Connection::watch_answered`](super::Connection::watch_answered).
     Watch(WatchOp),
     /// Catch up, and check the token again.

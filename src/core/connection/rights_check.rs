@@ -1,5 +1,5 @@
 //! Notices when a connection's rights shrink. The connection does not keep its requests, so it
-//! cannot check them again: the client must repeat its pending reads and its watches.
+//! cannot check them again: the client must repeat its pending reads, watches and waits.
 
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
 
@@ -75,6 +75,7 @@ impl RightsCheck {
             | Success::Hello(_)
             | Success::Empty
             | Success::Members(_)
+            | Success::Wait(_)
             | Success::Watch { .. } => Ok(success),
         }
     }

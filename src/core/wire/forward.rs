@@ -180,6 +180,7 @@ fn visit_success(success: &Success, visit: &mut impl FnMut(&KeyValue)) {
         | Success::Status(_)
         | Success::Members(_)
         | Success::Tokens(_)
+        | Success::Wait(_)
         | Success::Watch { .. } => {}
     }
 }

@@ -193,7 +193,7 @@ impl WatchStream {
             match notice {
                 Notice::Stream(notice) => self.receive_one(id.cast_signed(), notice),
                 Notice::End(failure) => self.end(id.cast_signed(), failure.revision, String::new()),
-                Notice::Answer(_) | Notice::Event(_) | Notice::Report => {}
+                Notice::Answer(_) | Notice::Event(_) | Notice::Report | Notice::Wait(_) => {}
             }
         }
         self.outbox.seal();

@@ -179,7 +179,7 @@ impl Session {
             return Some(Failure::new(ErrorCode::BadRequest, message));
         }
         if matches!(op, Op::Watch(_)) {
-            let message = "watches have a connection of their own: see `Watcher`";
+            let message = "watches and waits are not calls: see `Watcher` and `Session::wait`";
             return Some(Failure::new(ErrorCode::BadRequest, message));
         }
         let queue = self.config.queue;
@@ -243,6 +243,7 @@ impl Session {
                 self.give_up(token, "the connection was lost before the answer");
             }
         }
+        self.reopen_waits();
     }
 
     /// Leaves a node that is not known to be unreachable: it answers, or may still answer.
@@ -353,10 +354,11 @@ impl Session {
 
     /// When the next ping is due.
     pub(super) fn ping_at(&self) -> Option<Moment> {
-        let pings =
-            self.session.is_some_and(|session| session != 0) && !self.pending.ids.is_pinging();
         let third = Duration::from_millis(self.limits().session_ttl_ms / 3).max(MIN_PING_INTERVAL);
-        pings.then(|| (self.alive + third).max(self.pause_until))
+        let for_session = self.session.filter(|session| *session != 0).map(|_| self.alive + third);
+        let for_waits = self.waits.longest_silence().map(|silence| self.heard + silence);
+        let due = for_session.into_iter().chain(for_waits).min()?;
+        (!self.pending.ids.is_pinging()).then_some(due.max(self.pause_until))
     }
 
     pub(super) fn keep_alive(&mut self) {

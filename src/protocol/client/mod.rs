@@ -18,7 +18,7 @@
 //! # Guarantees
 //! * Ids strictly increase. A write keeps its id on every node until it is answered, so it is
 //!   executed at most once. A retried read gets a new id.
-//! * Each call completes exactly once, no later than its deadline.
+//! * Each call completes exactly once, no later than its deadline. A [wait](Session::wait) has none.
 //! * [`Outcome::NotExecuted`] and [`Outcome::Unreachable`] are final. A write that was sent and has
 //!   no definite reply is [`Outcome::Unknown`].
 //! * A sessionless client never resends a lost write.
@@ -57,7 +57,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::types::{Moment, StoreId};
-use crate::wire::client::{ErrorCode, Failure, Limits, Op, Success, Welcome};
+use crate::wire::client::{ErrorCode, Failure, Limits, Op, Success, WaitState, Welcome};
 use link::Link;
 use pending_calls::{CallToken, PendingCalls};
 use route::Route;
@@ -87,6 +87,7 @@ mod symptom;
 mod tests;
 mod timeouts;
 mod unknown_outcomes;
+mod waits;
 mod watching;
 mod write_window;
 
@@ -138,6 +139,14 @@ pub enum Action {
         /// The call's outcome.
         outcome: Outcome,
     },
+    /// The node has answered a wait, or sent a notice. A state may be repeated after a reconnect.
+    /// After a final state or a failure, the wait has ended.
+    Waited {
+        /// The token that [`Session::wait`] returned.
+        token: u64,
+        /// The wait's state, or a refusal that a retry would not change.
+        result: Result<WaitState, Failure>,
+    },
 }
 
 /// A client's session.
@@ -146,6 +155,7 @@ pub struct Session {
     config: Config,
     now: Moment,
     pending: PendingCalls,
+    waits: waits::Waits,
     link: Link,
     route: Route,
     dialing: dialing::Dialing,
@@ -203,6 +213,7 @@ impl Session {
         let next_id = config.resume.map_or(1, |old| old.next_id.max(1));
         Self {
             pending: PendingCalls::new(next_id),
+            waits: waits::Waits::default(),
             link: Link::Idle { until: now },
             route: Route::new(&config),
             dialing: dialing::Dialing::default(),
@@ -367,6 +378,9 @@ impl Session {
     }
 
     fn complete(&mut self, token: CallToken, outcome: Outcome) {
+        if self.waits.owns(token) {
+            return self.wait_call_ended(token, outcome);
+        }
         // No caller waits for the session's internal write.
         if token != pending_calls::FIRST {
             self.actions.push_back(Action::Complete { token: token.0, outcome });

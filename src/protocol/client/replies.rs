@@ -22,7 +22,7 @@ impl Session {
     }
 
     /// Leaves a node that has violated the protocol.
-    fn protocol_error(&mut self, reason: &str) {
+    pub(super) fn protocol_error(&mut self, reason: &str) {
         let address = self.link.address().unwrap_or_default();
         self.trouble = Some(Trouble::Lost(format!("{address}: {reason}")));
         self.dialing.refused(address);
@@ -33,6 +33,9 @@ impl Session {
         match &self.link {
             Link::Idle { .. } | Link::Connecting { .. } => {}
             Link::Greeting { .. } => self.greeted(reply),
+            Link::Open { .. } if reply.event || self.waits.is_open(RequestId(reply.id)) => {
+                self.wait_noticed(RequestId(reply.id), reply.result);
+            }
             Link::Open { .. } => match self.pending.ids.owner(RequestId(reply.id)) {
                 None | Some(Owner::GivenUp) => self.answered_late(reply),
                 Some(Owner::Ping) => {
@@ -184,6 +187,7 @@ impl Session {
         let is_write = call.op.is_write();
         let is_bye = call.op == Op::Bye;
         match decode_success(&call.op, ok) {
+            Ok(Success::Wait(state)) => self.wait_answered(token, state),
             Ok(success) => {
                 self.learn(&success);
                 self.finish(token, Outcome::Done(success));
@@ -219,7 +223,7 @@ impl Session {
         }
     }
 
-    fn refused(&mut self, token: CallToken, failure: Failure) {
+    pub(super) fn refused(&mut self, token: CallToken, failure: Failure) {
         let is_write = self.pending.call(token).is_some_and(|call| call.op.is_write());
         let is_admin = self.pending.is_admin(token);
         match failure.code {

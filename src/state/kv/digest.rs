@@ -219,6 +219,7 @@ fn success_digest(success: &Success) -> u64 {
         | Success::Queues { .. }
         | Success::QueueItems { .. }
         | Success::Resolved(_)
+        | Success::Wait(_)
         | Success::Watch { .. } => unreachable!("no write ends with {success:?}"),
     }
 }

@@ -119,7 +119,9 @@ pub use command::write::{
 };
 pub use command::{Command, CommandError, Retention, drawn};
 pub use data::leases::{LEASE_BYTES, own_lease};
+pub(crate) use data::places::{NameHash, Place};
 pub use data::ranges::Page;
+pub(crate) use data::touches::Touch;
 pub use dirty_records::Changes;
 pub use executor::authorizer::newest_access;
 pub use history::retention::Reach;

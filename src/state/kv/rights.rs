@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{
-    AccessOp, KeyRange, LeaseOp, Mode, Op, QueueAction, QueueKey, QueueOp, Queues, Role, WatchOp,
-    Watched,
+    AccessOp, KeyRange, LeaseOp, Mode, Op, QueueAction, QueueKey, QueueOp, Queues, Role, Wait,
+    WatchOp, Watched,
 };
 
 use super::copy::{CopyOp, CopyStep};
@@ -23,6 +23,10 @@ pub fn needs(op: &Op) -> Vec<Need> {
     match op {
         Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members => vec![],
         Op::Watch(WatchOp::End(_)) => vec![],
+        Op::Watch(WatchOp::Wait(Wait::Item { queue })) => {
+            vec![Need::Queue(Role::Reader, queue.clone())]
+        }
+        Op::Watch(WatchOp::Wait(turn)) => vec![Need::Read(KeyRange::Prefix(turn.folder()))],
         Op::Watch(WatchOp::Begin(begin)) => vec![of_watch(&begin.watch.keys)],
         // Whether the lease or the write is the caller's own is checked later, against the state.
         Op::Lease(LeaseOp::KeepAlive(_)) | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],

@@ -120,6 +120,7 @@ impl Watches {
             || self.read_ahead.holds_values()
             || !self.resuming.is_empty()
             || !self.ending.is_empty()
+            || self.waits.has_work()
     }
 
     /// Sends one part of the history to the watches that are catching up. The part ends early once

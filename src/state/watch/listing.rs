@@ -28,8 +28,10 @@ fn in_words(keys: &Keys) -> String {
 impl Watches {
     fn listed(&self, most: usize) -> Vec<(u64, String)> {
         let open = self.watches.iter().filter(|(name, _)| !self.ending.contains(&name.0));
-        let first = open.take(most);
-        first.map(|((connection, _), watch)| (*connection, in_words(&watch.keys))).collect()
+        let watches = open.map(|((connection, _), watch)| (*connection, in_words(&watch.keys)));
+        let open = self.waits.names().filter(|name| !self.ending.contains(&name.0));
+        let waits = open.filter_map(|name| Some((name.0, self.waits.in_words(name)?)));
+        watches.chain(waits).take(most).collect()
     }
 }
 
@@ -41,7 +43,7 @@ impl Publisher {
         self.watches.applied + 1 - self.watches.next()
     }
 
-    /// Lists up to `most` watches, each with its connection number and a description of its keys.
+    /// Lists up to `most` watches and waits, each with its connection number and its subject in words.
     #[must_use]
     pub fn listed(&self, most: usize) -> Vec<(u64, String)> {
         self.watches.listed(most)

@@ -26,6 +26,8 @@
 //!   revision whether there is time for another, and the watches of a closed connection are
 //!   removed in parts. The caller repeats both calls while [`Watches::has_work`].
 //!
+//! The same connections carry [waits](Publisher::request) for locks and queues (`waits/`).
+//!
 //! # What it leaves out
 //! Watches are not replicated. They end with their connection, and the client resumes them on
 //! another node from the next revision.
@@ -47,6 +49,7 @@ use progress::{Demand, LEAST_PROGRESS};
 use queues::Queue;
 use read_ahead::ReadAhead;
 use refusals::{compacted, no_watch};
+use waits::Waits;
 
 mod delivery;
 mod etcd_streams;
@@ -62,10 +65,13 @@ mod refusals;
 mod skip_compacted;
 #[cfg(test)]
 mod tests;
+mod wait_requests;
+mod waits;
 
 pub use etcd_streams::{SharedEvents, StreamNotice, StreamOp};
 pub use notifications::{Notice, Notices};
 pub use publisher::Publisher;
+pub use wait_requests::refused_wait;
 
 /// Identifies a watch: its connection number, and its id within that connection.
 type WatchId = (u64, u64);
@@ -79,7 +85,7 @@ const REMOVED_AT_ONCE: usize = 1_024;
 /// Limits on watches and their queued events.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// The most watches on the node.
+    /// The most watches and waits on the node.
     pub watches: usize,
     /// The most watches on one connection.
     pub watches_per_session: usize,
@@ -172,6 +178,7 @@ enum Delivery {
 struct Connection {
     holder: Shareholder,
     watches: usize,
+    waits: usize,
     queue: Queue,
     /// The ids of its paused ([`Delivery::Full`]) watches.
     full: BTreeSet<u64>,
@@ -186,8 +193,9 @@ struct Connection {
 pub struct Watches {
     bounds: Bounds,
     watches: BTreeMap<WatchId, Watch>,
+    waits: Waits,
     connections: BTreeMap<u64, Connection>,
-    /// How many watches the open connections have, in all and for each token.
+    /// How many watches and waits the open connections have, in all and for each token.
     count: usize,
     shares: Shares,
     /// The estimated memory of all queues.
@@ -227,6 +235,7 @@ impl Watches {
         Self {
             bounds,
             watches: BTreeMap::new(),
+            waits: Waits::default(),
             connections: BTreeMap::new(),
             count: 0,
             shares: Shares::default(),
@@ -248,13 +257,13 @@ impl Watches {
         }
     }
 
-    /// The number of watches.
+    /// The number of watches and waits.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there are no watches.
+    /// Whether there are no watches and no waits.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -268,6 +277,9 @@ impl Watches {
 
     /// Handles a `watch` or `unwatch` request, and adds the answer to `out`. A new watch gets the
     /// request's `id` as its own.
+    ///
+    /// # Panics
+    /// For a `wait`, which needs the state: see [`Publisher::request`].
     pub fn request(
         &mut self,
         connection: u64,
@@ -279,10 +291,12 @@ impl Watches {
     ) {
         let result = match op {
             WatchOp::Begin(begin) => self.begin((connection, id), begin, now, history),
-            WatchOp::End(watch) => match self.remove((connection, *watch)) {
-                Some(_) => Ok(Success::Empty),
-                None => Err(no_watch(*watch)),
-            },
+            WatchOp::Wait(_) => unreachable!("the publisher begins waits"),
+            WatchOp::End(watch) => {
+                let name = (connection, *watch);
+                let existed = self.remove(name).is_some() || self.remove_wait(name);
+                if existed { Ok(Success::Empty) } else { Err(no_watch(*watch)) }
+            }
         };
         out.add(connection, id, Notice::Answer(result));
     }
@@ -290,9 +304,7 @@ impl Watches {
     fn begin(&mut self, name: WatchId, begin: &Begin, now: Moment, history: &History) -> OpResult {
         let watch = &begin.watch;
         let next = if watch.from_revision == 0 { self.applied + 1 } else { watch.from_revision };
-        if let Some(failure) = self.refusal(name, next, history) {
-            return Err(failure);
-        }
+        self.admit(name, next, history)?;
         let progress = Duration::from_millis(watch.progress_ms).max(LEAST_PROGRESS);
         // Send the first report soon: until then the client cannot know how far an idle watch has
         // got. etcd's clients expect no early report.
@@ -326,64 +338,73 @@ impl Watches {
         }
     }
 
-    fn refusal(&self, name: WatchId, next: u64, history: &History) -> Option<Failure> {
-        let there = self.connections.get(&name.0).map_or(0, |connection| connection.watches);
-        let Bounds { watches, watches_per_session, .. } = self.bounds;
+    fn admit(&self, name: WatchId, next: u64, history: &History) -> Result<(), Failure> {
         if !history.is_kept() {
             let text =
                 "this node keeps no history (storage.history_bytes is 0), so it has no watches";
-            return Some(Failure::new(ErrorCode::Unsupported, text));
+            return Err(Failure::new(ErrorCode::Unsupported, text));
         }
-        if self.watches.contains_key(&name) {
-            let text =
-                format!("watch: request {} has already started a watch: use a new id", name.1);
-            return Some(Failure::new(ErrorCode::BadRequest, text));
-        }
-        if there >= watches_per_session && !self.is_stream(name.0) {
+        self.check_id(name)?;
+        let there = self.connections.get(&name.0).map_or(0, |connection| connection.watches);
+        let most = self.bounds.watches_per_session;
+        if there >= most && !self.is_stream(name.0) {
             let text = format!(
-                "watch: this connection has {there} watches, the limit is {watches_per_session}: \
-                 end one, or open another connection"
+                "watch: this connection has {there} watches, the limit is {most}: end one, or open \
+                 another connection"
             );
-            return Some(Failure::new(ErrorCode::BadRequest, text));
+            return Err(Failure::new(ErrorCode::BadRequest, text));
         }
-        if self.count >= watches {
-            let text =
-                format!("this node has reached its limit of {watches} watches (limits.watches)");
-            return Some(Failure::new(ErrorCode::Overloaded, text));
-        }
-        let holder = self
-            .connections
-            .get(&name.0)
-            .map_or(Shareholder::Anybody, |connection| connection.holder);
-        if !self.shares.allows(holder, watches as u64) {
-            let text =
-                fair_shares::refusal(self.shares.of(holder), "watches here", "limits.watches");
-            return Some(Failure::new(ErrorCode::Overloaded, text));
-        }
-        (next < history.oldest()).then(|| compacted(next, history.oldest()))
+        self.check_room(name.0)?;
+        if next < history.oldest() { Err(compacted(next, history.oldest())) } else { Ok(()) }
     }
 
-    /// Ends all watches of a closed connection. Its number must not be used again.
+    fn check_id(&self, name: WatchId) -> Result<(), Failure> {
+        if !self.watches.contains_key(&name) && !self.waits.contains(name) {
+            return Ok(());
+        }
+        let text =
+            format!("request {} has already started a watch or a wait: use a new id", name.1);
+        Err(Failure::new(ErrorCode::BadRequest, text))
+    }
+
+    /// Checks that the node and the connection's token have room for another watch or wait.
+    fn check_room(&self, connection: u64) -> Result<(), Failure> {
+        let most = self.bounds.watches;
+        let holder = self.connections.get(&connection).map_or(Shareholder::Anybody, |it| it.holder);
+        let text = if self.count >= most {
+            format!("this node has reached its limit of {most} watches (limits.watches)")
+        } else if !self.shares.allows(holder, most as u64) {
+            fair_shares::refusal(self.shares.of(holder), "watches here", "limits.watches")
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(ErrorCode::Overloaded, text))
+    }
+
+    /// Ends all watches and waits of a closed connection. Its number must not be used again.
     pub fn end(&mut self, connection: u64) {
         let Some(closed) = self.connections.remove(&connection) else { return };
-        self.count -= closed.watches;
-        self.shares.remove(closed.holder, closed.watches as u64);
+        self.count -= closed.watches + closed.waits;
+        self.shares.remove(closed.holder, (closed.watches + closed.waits) as u64);
         self.queued_memory -= closed.queue.memory();
         self.demands.remove(&connection);
         self.ending.insert(connection);
         self.remove_ended();
     }
 
-    /// Removes some of the watches of closed connections.
+    /// Removes some of the watches and waits of closed connections.
     fn remove_ended(&mut self) {
         let Some(connection) = self.ending.first().copied() else { return };
         let watches = self.watches.range((connection, 0)..=(connection, u64::MAX));
-        let names: Vec<WatchId> = watches.map(|(name, _)| *name).take(REMOVED_AT_ONCE).collect();
+        let all = self.waits.of_connection(connection).chain(watches.map(|(name, _)| *name));
+        let names: Vec<WatchId> = all.take(REMOVED_AT_ONCE).collect();
         if names.len() < REMOVED_AT_ONCE {
             self.ending.remove(&connection);
         }
         for name in names {
-            self.remove(name);
+            if !self.remove_wait(name) {
+                self.remove(name);
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{Events, Failure, OpResult, encode_event};
+use quorate_protocol::wire::client::{Events, Failure, OpResult, WaitState, encode_event};
 
 use super::{Previous, SharedEvents, StreamNotice, Watch, revision_of};
 use crate::kv::{KeyChange, Value};
@@ -13,11 +13,13 @@ use crate::kv::{KeyChange, Value};
 /// A message for a connection. It is sent with a request id or a watch id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// The answer to a `watch` or `unwatch` request.
+    /// The answer to a `watch`, `wait` or `unwatch` request.
     Answer(OpResult),
     /// A watch's events, already encoded except for the id.
     Event(Bytes),
-    /// The failure that ends a watch.
+    /// A wait's new state.
+    Wait(WaitState),
+    /// The failure that ends a watch or a wait.
     End(Failure),
     /// Asks the connection for a report as soon as it has sent all events before this notice.
     Report,

@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::{Begin, Watch, WatchOp};
 
 use super::index::Keys;
 use super::skip_compacted::Quiet;
-use super::{Bounds, Notices, StreamOp, Watches};
+use super::{Bounds, Notice, Notices, StreamOp, Watches};
 use crate::fair_shares::Shares;
 use crate::kv::{LargeValues, Loan, StateMachine};
 
@@ -33,7 +33,7 @@ impl Publisher {
         Self { watches, history_bytes, idle: IDLE, quiet: Quiet::default() }
     }
 
-    /// How many watches there are.
+    /// How many watches and waits there are.
     #[must_use]
     pub fn count(&self) -> usize {
         self.watches.len()
@@ -54,18 +54,20 @@ impl Publisher {
     /// [`publish`](Self::publish) next.
     pub fn replaced(&mut self, state: &mut StateMachine) {
         self.quiet = Quiet::default();
+        self.watches.waits.forget_state();
         state.keep_history(self.history_bytes);
         if self.idle < IDLE {
             state.open_history(self.watches.next());
         }
     }
 
-    /// Returns new events for the watches, for as long as `has_time`. Call this after each applied
+    /// Returns new events and notices, for as long as `has_time`. Call this after each applied
     /// batch, and then [`StateMachine::trim_history`].
     #[must_use]
     pub fn publish(&mut self, state: &StateMachine, mut has_time: impl FnMut() -> bool) -> Notices {
         let mut out = Notices::default();
         self.watches.store = state.store();
+        self.watches.publish_waits(state, &mut has_time, &mut out);
         self.watches.skip_quiet(state, &mut self.quiet, &mut out);
         self.watches.publish(state.history(), state.revision(), &mut has_time, &mut out);
         self.watches.answer_demands(&mut out);
@@ -78,19 +80,27 @@ impl Publisher {
         self.watches.has_work()
     }
 
-    /// Whether the node has been without watches for so long that the periodic calls can stop.
+    /// Whether the node has no waits, and has had no watch for so long that the periodic calls can stop.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
-        self.idle >= IDLE
+        self.idle >= IDLE && self.watches.waits.is_empty()
     }
 
     /// Closes the history if there has been no watch for a while. Call this at regular intervals.
     pub fn rest(&mut self, state: &mut StateMachine) {
         self.watches.large_events.forget_unused();
-        self.idle = if self.watches.is_empty() { self.idle.saturating_add(1) } else { 0 };
+        self.idle = if self.watches.watches.is_empty() { self.idle.saturating_add(1) } else { 0 };
         if self.idle == IDLE {
             state.close_history();
         }
+    }
+
+    /// Passes on the wakes that no waiter has used. Call this about every 100 ms.
+    #[must_use]
+    pub fn recheck_waits(&mut self, state: &StateMachine, now: Moment) -> Notices {
+        let mut out = Notices::default();
+        self.watches.recheck_waits(state, now, &mut out);
+        out
     }
 
     /// Returns the progress reports that are due. Call this only if the node knows a leader and its
@@ -165,7 +175,7 @@ impl Publisher {
         (first, None)
     }
 
-    /// Handles a `watch` or `unwatch` request, and returns the answer. A new watch may need
+    /// Handles a `watch`, `wait` or `unwatch` request, and returns the answer. A new watch may need
     /// [`catch_up`](Self::catch_up).
     #[must_use]
     pub fn request(
@@ -176,12 +186,17 @@ impl Publisher {
         now: Moment,
         state: &mut StateMachine,
     ) -> Notices {
+        let mut out = Notices::default();
+        if let WatchOp::Wait(wait) = op {
+            let answer = self.watches.begin_wait((connection, id), wait, state);
+            out.add(connection, id, Notice::Answer(answer));
+            return out;
+        }
         let mut op = op.clone();
         if let WatchOp::Begin(Begin { watch, .. }) = &mut op {
             watch.from_revision = self.first_revision(state, watch, false);
             self.open_history(watch.from_revision, state);
         }
-        let mut out = Notices::default();
         self.watches.request(connection, id, &op, now, state.history(), &mut out);
         self.watches.confine((connection, id), state.access());
         out
@@ -240,15 +255,17 @@ impl Publisher {
     }
 
     /// Ends every watch as compacted, because the state is wrong. Clients then read their
-    /// keys again, which corrects their caches.
+    /// keys again, which corrects their caches. Waiters are sent to another node.
     #[must_use]
     pub fn end_all(&mut self) -> Notices {
         let mut out = Notices::default();
         self.watches.end_all(&mut out);
+        self.watches.end_all_waits(&mut out);
         out
     }
 
-    /// Ends all watches of a closed connection. That may leave work for [`catch_up`](Self::catch_up).
+    /// Ends the watches and waits of a closed connection. That may leave work for
+    /// [`catch_up`](Self::catch_up).
     pub fn end(&mut self, connection: u64) {
         self.watches.end(connection);
     }

@@ -23,6 +23,7 @@ mod jobs;
 mod lists;
 mod refusals;
 mod wait_queues;
+mod waiting;
 
 /// The shortest allowed lease, so that a dead holder's lock expires quickly.
 const SHORT: Duration = Duration::from_secs(1);

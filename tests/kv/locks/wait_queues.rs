@@ -150,7 +150,7 @@ async fn a_taker_and_a_holder_read_again_after_compaction() {
     client.get("round trip").await.unwrap();
     queue.put("x").await.unwrap();
     let held = client.lock("job").ttl(LONG).acquire().await.unwrap();
-    // These commands block the runtime, so the holder's watch has not begun.
+    // These commands block the runtime, so the holder hears nothing before the compaction.
     output(&cluster, &["del", "--prefix", "lock/", "--yes"]);
     output(&cluster, &["put", "a", "x"]);
     output(&cluster, &["put", "b", "x"]);

@@ -139,7 +139,7 @@ const TABLE: &[(Values, Call, &[Protocol])] = &[
 ];
 
 /// The operations whose answers do not grow with what clients store.
-const SHORT_OPERATIONS: &str = "hello ping bye append increment compact status members unwatch
+const SHORT_OPERATIONS: &str = "hello ping bye append increment compact status members wait unwatch
     lease_grant lease_keep_alive lease_revoke lease_end_when_empty token_create token_revoke access
     touch ttl queue_put queue_acknowledge queue_give_back queue_retry queue_remove
     token_grant token_rotate

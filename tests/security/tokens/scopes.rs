@@ -3,6 +3,7 @@
 use quorate_client::ResourceKind;
 use quorate_harness::json::Gateway;
 use quorate_harness::split;
+use quorate_protocol::wire::client::{Hello, Wait, WatchOp};
 use serde_json::json;
 
 use super::*;
@@ -164,6 +165,35 @@ async fn a_token_for_one_queue_lock_or_election_gets_no_neighbour() {
     let hinted = guarded.run_as("root", "token create wide --role writer --prefix queue/mail");
     assert!(hinted.code == Some(2) && hinted.err.contains("alone: --queue mail"), "{hinted:?}");
     assert_eq!(guarded.run_as("root", "token create none --role writer --queue=").code, Some(2));
+}
+
+#[tokio::test]
+async fn a_wait_needs_the_right_to_its_queue_or_line_for_as_long_as_it_lasts() {
+    let guarded = Guarded::start(1, "").await;
+    let secret = guarded.issue("mailer", "--role writer --queue mail --lock mail");
+    let mut socket = Socket::connect(guarded.cluster.endpoint(1)).await.unwrap();
+    let hello = Hello { token: Some(secret.clone()), ..Hello::default() };
+    socket.ask(0, Op::Hello(hello)).await.unwrap();
+    for (id, name) in [(1, "mail"), (3, "mail-payroll"), (5, "mail/x")] {
+        let place = format!("lock/{name}/{:016x}", 7).into();
+        let waits = [Wait::Item { queue: name.into() }, Wait::Turn { place, fence: 1, slots: 0 }];
+        for (id, wait) in (id..).zip(waits) {
+            let refusal = socket.ask(id, Op::Watch(WatchOp::Wait(wait))).await.err();
+            let expected = (name != "mail").then_some(ErrorCode::PermissionDenied);
+            assert_eq!(refusal.map(|it| it.code), expected, "{id}");
+        }
+    }
+    let root = guarded.cluster.client().await;
+    let _held = root.lock("mail").acquire().await.unwrap();
+    let lock = guarded.client(&secret).await.lock("mail");
+    let waiter = tokio::spawn(async move { lock.acquire().await });
+    let has_joined = async || (root.lock("mail").contenders().await.ok()?.len() == 2).then_some(());
+    wait_for("the waiter", TIMEOUT, has_joined).await;
+    guarded.run_as("root", "token revoke mailer").success();
+    root.queue("mail").put("x").await.unwrap();
+    assert_matches!(socket.closed().await, Some((1008, _)));
+    let ended = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap();
+    assert_eq!(code(ended), ErrorCode::Unauthenticated);
 }
 
 #[tokio::test]

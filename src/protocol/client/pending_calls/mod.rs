@@ -76,7 +76,19 @@ impl PendingCalls {
 
     /// Adds the session's internal first write, which has no deadline.
     pub(super) fn add_first(&mut self, op: Op) {
-        self.insert(FIRST, op, Moment(u64::MAX), Moment(u64::MAX));
+        self.insert_lasting(FIRST, op);
+    }
+
+    /// Adds a call without a deadline.
+    pub(super) fn add_lasting(&mut self, op: Op) -> CallToken {
+        self.last_token.0 += 1;
+        self.insert_lasting(self.last_token, op);
+        self.last_token
+    }
+
+    /// Like [`Self::add_lasting`], with a token that no call has now.
+    pub(super) fn insert_lasting(&mut self, token: CallToken, op: Op) {
+        self.insert(token, op, Moment(u64::MAX), Moment(u64::MAX));
     }
 
     fn insert(&mut self, token: CallToken, op: Op, last_chance: Moment, deadline: Moment) {

@@ -25,6 +25,7 @@ mod renewals;
 mod resolved;
 mod sessions;
 mod stores;
+mod waits;
 mod watching;
 
 const A: &str = "a:1";
@@ -43,6 +44,7 @@ struct Rig {
     probe: Option<Dial>,
     disconnects: usize,
     completed: Vec<(u64, Outcome)>,
+    waited: Vec<(u64, Result<WaitState, Failure>)>,
 }
 
 impl Rig {
@@ -61,6 +63,7 @@ impl Rig {
             probe: None,
             disconnects: 0,
             completed: Vec::new(),
+            waited: Vec::new(),
         };
         rig.run();
         rig
@@ -100,6 +103,7 @@ impl Rig {
                 Action::EndProbe => assert!(self.probe.take().is_some()),
                 Action::Disconnect => self.disconnects += 1,
                 Action::Complete { token, outcome } => self.completed.push((token, outcome)),
+                Action::Waited { token, result } => self.waited.push((token, result)),
                 Action::Send(frame) => {
                     self.messages += 1;
                     for request in Requests::new(&frame, &Limits::default()) {

@@ -136,6 +136,7 @@ impl World {
         while let Some(action) = self.session.poll() {
             match action {
                 Action::Probe(_) | Action::SendProbe(_) | Action::EndProbe => panic!("a probe"),
+                Action::Waited { .. } => panic!("a wait"),
                 Action::Connect(_) => {
                     assert!(!self.connecting && !self.connected);
                     self.connecting = true;

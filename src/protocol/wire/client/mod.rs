@@ -26,6 +26,7 @@ mod replies;
 pub mod rights;
 mod status;
 mod transaction;
+mod wait;
 mod wait_queue_keys;
 mod watch;
 
@@ -33,8 +34,8 @@ pub use access::{AccessOp, Grant, Mode, Role, Token, TokenHash, Tokens};
 pub use admin::Admin;
 pub use decode::{Decoded, Malformed, Requests};
 pub use encode::{
-    encode_answer, encode_event, encode_hello_answer, encode_progress, encode_queue_item,
-    encode_reply, encode_request, encode_result, encode_watch_answer,
+    encode_answer, encode_event, encode_hello_answer, encode_notice, encode_progress,
+    encode_queue_item, encode_reply, encode_request, encode_result, encode_watch_answer,
 };
 pub use expiring::Expiring;
 pub use failure::{ErrorCode, Failure, OpResult, REFUSAL_BYTES, shortened};
@@ -44,7 +45,9 @@ pub use queue::{
 };
 pub use queue_keys::{QueueKey, QueuePart};
 pub use range::{DeleteRange, KeyRange, Range};
-pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, store_of_reply};
+pub use replies::{
+    Introduction, RawReply, Replies, decode_event, decode_notice, decode_success, store_of_reply,
+};
 pub use status::{
     ALARMS, ARCHIVE_LAGS, ArchiveStatus, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS,
     CLOCKS_DIFFER, Conflict, CopyStatus, DAMAGE_FOUND, DIRECTORY_LOST, DISK_HANGS,
@@ -54,6 +57,7 @@ pub use status::{
     VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
+pub use wait::{Wait, WaitState};
 pub use wait_queue_keys::{is_wait_queue_key, name_and_slots, with_slots};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};
 
@@ -209,7 +213,7 @@ pub enum Op {
     Tokens,
     /// Creates or revokes a token, or sets the access mode.
     Access(AccessOp),
-    /// Begins or ends a watch.
+    /// Begins or ends a watch or a wait.
     Watch(WatchOp),
 }
 
@@ -519,6 +523,8 @@ pub enum Success {
         /// The node's revision when the watch began.
         revision: u64,
     },
+    /// The result of `wait`.
+    Wait(WaitState),
 }
 
 /// The reply to `hello`.

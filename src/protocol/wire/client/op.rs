@@ -108,6 +108,7 @@ names! {
     Op::Access(AccessOp::Rotate { .. }) => "token_rotate",
     Op::Access(AccessOp::Set(_)) => "access",
     Op::Watch(WatchOp::Begin(_)) => "watch",
+    Op::Watch(WatchOp::Wait(_)) => "wait",
     Op::Watch(WatchOp::End(_)) => "unwatch",
     Op::Touch { .. } => "touch",
     Op::Ttl { .. } => "ttl",

@@ -152,6 +152,7 @@ impl Success {
             | Success::Status(_)
             | Success::Members(_)
             | Success::Tokens(_)
+            | Success::Wait(_)
             | Success::Watch { .. } => None,
         }
     }
@@ -183,6 +184,7 @@ impl Success {
             | Success::Status(_)
             | Success::Members(_)
             | Success::Tokens(_)
+            | Success::Wait(_)
             | Success::Watch { .. } => {}
         }
     }

@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 
-use super::KeyValue;
+use super::{KeyValue, Wait};
 
-/// An operation on watches. A watch belongs to its connection, and is not recorded in the log.
+/// An operation on watches and waits. They belong to their connection, and are not in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchOp {
     /// `watch`: starts streaming changes to keys.
     Begin(Begin),
-    /// `unwatch`: ends the watch with this id.
+    /// `wait`: asks for a notice when an item is ready, or a place has its turn.
+    Wait(Wait),
+    /// `unwatch`: ends the watch or the wait with this id.
     End(u64),
 }
 

@@ -91,7 +91,7 @@ fn plain_op() -> impl Strategy<Value = Op> {
 }
 
 fn op() -> impl Strategy<Value = Op> {
-    let with_ttl = (plain_op(), 1_000..1u64 << 40).prop_map(|(op, ttl_ms)| match op {
+    let with_ttl = (plain_op().boxed(), 1_000..1u64 << 40).prop_map(|(op, ttl_ms)| match op {
         Op::Put(put) => Op::Expiring { write: Expiring::Put(Put { lease: 0, ..put }), ttl_ms },
         Op::Increment(it) => Op::Expiring { write: Expiring::Increment(it), ttl_ms },
         Op::CompareAndSwap(it) if it.value.is_some() => {
@@ -101,7 +101,8 @@ fn op() -> impl Strategy<Value = Op> {
         Op::Delete(it) => Op::Touch { key: it.key, ttl_ms: it.return_previous.then_some(ttl_ms) },
         other => other,
     });
-    prop_oneof![6 => plain_op(), 3 => with_ttl, 1 => on_queue()]
+    // Without the boxes, a value takes too much of the stack.
+    prop_oneof![6 => plain_op().boxed(), 3 => with_ttl.boxed(), 1 => on_queue().boxed()]
 }
 
 fn on_queue() -> impl Strategy<Value = Op> {
@@ -359,7 +360,14 @@ fn watch() -> impl Strategy<Value = WatchOp> {
         let watch = Watch { keys, from_revision, filters, return_previous, progress_ms };
         WatchOp::Begin(Begin { watch, omit_long_previous })
     });
-    prop_oneof![any::<u64>().prop_map(WatchOp::End), begin]
+    let item = "[a-z/]{1,20}".prop_map(|queue| Wait::Item { queue });
+    let turn = (blob(1), any::<(u64, u64)>()).prop_map(|(place, (fence, slots))| Wait::Turn {
+        place,
+        fence,
+        slots,
+    });
+    let wait = prop_oneof![item, turn].prop_map(WatchOp::Wait);
+    prop_oneof![any::<u64>().prop_map(WatchOp::End), begin, wait]
 }
 
 fn entry() -> impl Strategy<Value = KeyValue> {
@@ -465,6 +473,9 @@ fn outcome() -> impl Strategy<Value = (Op, Success)> {
                 }
                 Op::Compact { .. } => Success::Compact { revision, index, oldest: count },
                 Op::Admin(Admin::TransferLeadership { .. } | Admin::Snapshot) => Success::Empty,
+                Op::Watch(WatchOp::Wait(_)) => {
+                    Success::Wait(WaitState::ALL[usize::try_from(count % 4).unwrap()])
+                }
                 Op::Watch(WatchOp::End(_)) => Success::Empty,
                 Op::Watch(WatchOp::Begin(_)) => Success::Watch { watch: count, revision },
                 Op::Members | Op::Admin(_) => {

@@ -1,15 +1,11 @@
 //! A stream's connection to the node's watches.
 
 use quorate_actors::gateway::Watches;
-use quorate_actors::messages::WatchEnd;
-use quorate_actors::messages::{Inbox, Noticed};
+use quorate_actors::messages::{Noticed, WatchEnd};
 use quorate_state::watch::{Notice, StreamNotice, StreamOp};
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::etcd::Call;
-
-/// The websocket sessions have the connection numbers below this one.
-const FIRST_CONNECTION: u64 = 1_000_000_000_000;
 
 /// Its watches end when it is dropped.
 pub(crate) struct Subscription {
@@ -24,9 +20,7 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     pub(crate) fn new(call: &Call) -> Self {
-        let connection = FIRST_CONNECTION + call.gateway().new_number();
-        let (sender, receiver) = unbounded_channel();
-        let watches = call.client.watches(connection, Inbox::Stream(sender));
+        let (watches, receiver) = call.client.stream();
         Self { watches, receiver, events: 0, bytes: 0, is_asked: false }
     }
 

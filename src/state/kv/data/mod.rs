@@ -35,9 +35,11 @@ use sums::Sums;
 
 pub(super) mod hash_checks;
 pub(super) mod leases;
+pub(super) mod places;
 pub(super) mod ranges;
 pub(super) mod reply_size;
 pub(super) mod sums;
+pub(super) mod touches;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
 const ROOM_AT_MOST: u64 = 1 << 20;

@@ -45,6 +45,7 @@ pub(in crate::kv) fn success_bytes(success: &Success) -> u64 {
         | Success::Status(_)
         | Success::Members(_)
         | Success::Tokens(_)
+        | Success::Wait(_)
         | Success::Watch { .. } => 0,
     }
 }

@@ -1,10 +1,12 @@
 //! What follows from the keys, and is kept up to date with them: their hash and size, the size under
-//! each quota's prefix, and the index of the queues.
+//! each quota's prefix, the indexes of the queues and the lines, and which of those have changed.
 
 use std::sync::Arc;
 
 use quorate_protocol::wire::client::QueueKey;
 
+use super::places::{NameHash, Place, Places};
+use super::touches::{Touch, Touches};
 use crate::kv::digest::Tally;
 use crate::kv::item::Item;
 use crate::kv::queues::index::QueueIndex;
@@ -17,23 +19,25 @@ pub(in crate::kv) struct Sums {
     pub(super) tally: Tally,
     pub(in crate::kv) quotas: Quotas,
     pub(super) queues: Arc<QueueIndex>,
+    pub(in crate::kv) places: Places,
+    pub(in crate::kv) touches: Touches,
 }
 
 impl Sums {
     pub(super) fn add(&mut self, key: &[u8], item: &Item) {
         self.count(key, item);
-        self.index(key, false, Some(item));
+        self.index(key, None, Some(item));
     }
 
     pub(super) fn replace(&mut self, key: &[u8], old: &Item, new: &Item) {
         self.count(key, new);
         self.discount(key, old);
-        self.index(key, true, Some(new));
+        self.index(key, Some(old), Some(new));
     }
 
     pub(super) fn remove(&mut self, key: &[u8], item: &Item) {
         self.discount(key, item);
-        self.index(key, true, None);
+        self.index(key, Some(item), None);
     }
 
     /// Like [`Self::add`], but takes no memory.
@@ -48,9 +52,17 @@ impl Sums {
     }
 
     #[inline]
-    fn index(&mut self, key: &[u8], existed: bool, now: Option<&Item>) {
+    fn index(&mut self, key: &[u8], old: Option<&Item>, new: Option<&Item>) {
         if let Some(key) = QueueKey::parse(key) {
-            Arc::make_mut(&mut self.queues).follow(key, existed, now);
+            self.touches.note(Touch::Queue(NameHash::of(key.queue.as_bytes())));
+            Arc::make_mut(&mut self.queues).follow(key, old.is_some(), new);
+        }
+        if let Some(place) = old.and_then(|item| Place::of(key, item)) {
+            self.places.remove(place);
+            self.touches.note(Touch::Place(place));
+        }
+        if let Some(place) = new.and_then(|item| Place::of(key, item)) {
+            self.places.add(place);
         }
     }
 }

@@ -87,6 +87,7 @@ fn for_each_entry(result: &mut Success, each: &mut impl FnMut(&mut KeyValue)) {
         | Success::Status(_)
         | Success::Members(_)
         | Success::Tokens(_)
+        | Success::Wait(_)
         | Success::Watch { .. } => {}
     }
 }

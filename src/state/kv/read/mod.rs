@@ -27,6 +27,7 @@ use result::{Entries, Found};
 pub(super) mod count_cache;
 pub(super) mod etcd_range;
 pub(super) mod inventory;
+pub(super) mod line;
 mod old_revisions;
 pub(super) mod op;
 pub(super) mod queues;

@@ -215,6 +215,7 @@ fn reply_record(reply: &OpResult) -> ReplyRecord {
             | Success::Status(_)
             | Success::Members(_)
             | Success::Tokens(_)
+            | Success::Wait(_)
             | Success::Watch { .. }),
         ) => unreachable!("no write ends with {other:?}"),
         Err(Failure { code, message, leader, revision }) => ReplyRecord::Failure {

@@ -17,12 +17,14 @@ use crate::kv::clock_proposer::Timed;
 use crate::kv::command::write::WriteOp;
 use crate::kv::copy::CopyState;
 use crate::kv::data::ranges::Page;
+use crate::kv::data::touches::Touches;
 use crate::kv::history::{History, KeyChange};
 use crate::kv::key_map::PREFETCH_MIN_KEYS;
 use crate::kv::quotas::Quota;
 use crate::kv::read::count_cache::KnownCount;
 use crate::kv::read::etcd_range::Selection;
 use crate::kv::read::inventory::{Folders, Holder, Holding};
+use crate::kv::read::line::Line;
 use crate::kv::read::op::ReadOp;
 use crate::kv::read::queues::QueueReader;
 use crate::kv::read::result::Found;
@@ -112,6 +114,16 @@ impl StateMachine {
     #[must_use]
     pub fn history(&self) -> &History {
         &self.changes.history
+    }
+
+    /// The places of the lock or election whose keys begin with `folder`.
+    pub(crate) fn line<'a>(&'a self, folder: &'a [u8]) -> Line<'a> {
+        Line::new(&self.data, folder)
+    }
+
+    /// The places and queues that have changed lately.
+    pub(crate) fn touches(&self) -> &Touches {
+        &self.data.sums().touches
     }
 
     /// The store's unique number, once it has one. A store that is recreated or restored at

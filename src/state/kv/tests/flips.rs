@@ -83,7 +83,7 @@ fn watched(state: &mut StateMachine, from_revision: u64, is_stream: bool) -> (Ve
                 assert_eq!(failure.code, ErrorCode::Compacted);
                 return (events, true);
             }
-            Notice::Answer(Ok(_)) | Notice::Report | Notice::Stream(_) => {}
+            Notice::Answer(Ok(_)) | Notice::Report | Notice::Stream(_) | Notice::Wait(_) => {}
         }
     }
     (events, false)

@@ -6,8 +6,8 @@ use quorate_protocol::wire::client::rights::{Need, ResourceKind, Rights};
 use quorate_protocol::wire::client::{
     AccessOp, Admin, Append, Begin, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Expiring,
     Get, Grant, Hello, Increment, KeyRange, LeaseOp, Mode, Op, Put, QueueAction, QueueItems,
-    QueueOp, Queues, Range, Relation, Retries, Role, Target, Token, Transaction, Watch, WatchOp,
-    Watched,
+    QueueOp, Queues, Range, Relation, Retries, Role, Target, Token, Transaction, Wait, Watch,
+    WatchOp, Watched,
 };
 
 use crate::kv::needs;
@@ -55,6 +55,7 @@ fn rows(at: &str) -> Vec<Row> {
         (Op::Range(Range::of(range())), Reader),
         (Op::Range(Range::of(KeyRange::prefix(key()))), Reader),
         (watch(Watched::Key(key())), Reader),
+        (Op::Watch(WatchOp::Wait(Wait::Turn { place: key(), fence: 1, slots: 0 })), Reader),
         (watch(Watched::Prefix(key())), Reader),
         (watch(Watched::Range { start: key(), end: Bytes::from(format!("{at}2")) }), Reader),
         (Op::Put(Put { key: key(), ..Put::default() }), Writer),

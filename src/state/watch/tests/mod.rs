@@ -17,6 +17,7 @@ mod cases;
 mod crowds;
 mod publishing;
 mod slices;
+mod waits;
 
 /// Revision, key, kind.
 type Fact = (u64, Bytes, EventKind);
@@ -138,7 +139,9 @@ impl Rig {
                 let asked = self.asked.get_mut(&(connection, id)).expect("a watch that began");
                 assert!(!asked.ended, "told after its end");
                 match notice {
-                    Notice::Answer(_) | Notice::Stream(_) | Notice::Report => panic!("{notice:?}"),
+                    Notice::Answer(_) | Notice::Stream(_) | Notice::Report | Notice::Wait(_) => {
+                        panic!("{notice:?}")
+                    }
                     Notice::Event(event) => {
                         let (events, bytes) = self.waiting.entry(connection).or_default();
                         assert!(*events < BOUNDS.lag_events && *bytes < BOUNDS.lag_bytes);

@@ -17,9 +17,11 @@ mod hello;
 mod lease;
 mod multi_key;
 mod queue;
+mod wait;
 
 pub use hello::encode_hello_answer;
 pub use queue::encode_queue_item;
+pub use wait::encode_notice;
 
 /// The `result` map of a reply: `{ok: {...}}` or `{error: {...}}`.
 #[must_use]
@@ -94,6 +96,7 @@ fn put_arguments(out: &mut BytesMut, op: &Op) {
         Op::Access(op) => access::put_op(out, op),
         Op::Admin(admin) => put_admin(out, admin),
         Op::Watch(WatchOp::Begin(begin)) => put_watch(out, begin),
+        Op::Watch(WatchOp::Wait(wait)) => wait::put_wait(out, wait),
         Op::Watch(WatchOp::End(watch)) => {
             pack::map(out, 1);
             uint(out, "watch", *watch);
@@ -375,6 +378,7 @@ fn put_success(out: &mut BytesMut, success: &Success) {
             pack::text(out, "members");
             out.extend_from_slice(&named);
         }
+        Success::Wait(state) => wait::put_state(out, *state),
         Success::Watch { watch, revision } => put_begun(out, *watch, *revision, StoreId::UNKNOWN),
     }
 }

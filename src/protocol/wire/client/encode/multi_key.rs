@@ -139,6 +139,7 @@ pub(super) fn put_success(out: &mut BytesMut, success: &Success) {
         | Success::Increment { .. }
         | Success::Status(_)
         | Success::Members(_)
+        | Success::Wait(_)
         | Success::Watch { .. } => {}
     }
 }

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use super::decode::Malformed;
 use super::{
     Admin, ErrorCode, Event, EventKind, Events, Failure, Grant, KeyValue, Leader, Lease, LeaseOp,
-    Limits, MAX_DEPTH, MemberInfo, Mode, Op, Role, Status, Success, Tokens, WatchOp, Welcome,
+    Limits, MAX_DEPTH, MemberInfo, Mode, Op, Role, Status, Success, Tokens, WaitState, WatchOp,
+    Welcome,
 };
 use crate::types::{NodeId, StoreId};
 use crate::wire::deserialize;
@@ -28,7 +29,7 @@ pub struct RawReply {
     pub id: u64,
     /// The encoded `ok` or `event` map, or the failure.
     pub result: Result<Bytes, Failure>,
-    /// Whether this is a watch event. An event carries the watch's id, and completes no request.
+    /// Whether this is a watch's event or a wait's notice, which has its id and completes no request.
     pub event: bool,
 }
 
@@ -180,6 +181,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
                 .map_err(|error| format!("members: {error}"))?;
             Ok(Success::Members(rows))
         }
+        Op::Watch(WatchOp::Wait(_)) => decode_notice(ok.0).map(Success::Wait),
         Op::Watch(WatchOp::End(_)) => ok.pick([]).map(|[]| Success::Empty),
         Op::Watch(WatchOp::Begin(_)) => {
             let [watch, revision] = ok.pick(["watch", "revision"])?;
@@ -217,6 +219,17 @@ pub fn decode_event(event: &[u8]) -> Result<Events, String> {
     };
     let events = (0..count).map(one).collect::<Result<_, String>>()?;
     Ok(Events { revision: uint(revision)?, events })
+}
+
+/// Decodes the `event` map of a wait's notice.
+///
+/// # Errors
+/// If it has no known state.
+pub fn decode_notice(event: &[u8]) -> Result<WaitState, String> {
+    let [state] = Map(event).pick(["state"])?;
+    let name = text(state)?;
+    let known = WaitState::ALL.into_iter().find(|known| known.as_str() == name);
+    known.ok_or_else(|| state.must_be("a known state"))
 }
 
 /// The bytes of a value that should be a map.

@@ -14,6 +14,7 @@ mod access;
 mod expiry;
 mod lease;
 mod queue;
+mod wait;
 mod watch;
 
 /// How many characters of a client's invalid text an error message quotes.
@@ -91,6 +92,7 @@ impl<'a> Arguments<'a, '_> {
             "token_rotate" => self.token_rotate(),
             "access" => self.access(),
             "watch" => self.watch(),
+            "wait" => self.wait(),
             "unwatch" => {
                 let [watch] = self.pick(["watch"])?;
                 let watch = uint(self.op, "watch", Some(self.present("watch", watch)?))?;

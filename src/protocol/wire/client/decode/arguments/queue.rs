@@ -92,7 +92,7 @@ impl<'a> Arguments<'a, '_> {
         })
     }
 
-    fn queue_name(&self, raw: Raw<'a>) -> Result<String, Failure> {
+    pub(super) fn queue_name(&self, raw: Raw<'a>) -> Result<String, Failure> {
         let name = self.name("queue", raw)?.filter(|name| !name.is_empty());
         name.ok_or_else(|| bad(format!("{}: `queue` is missing or empty", self.op)))
     }
