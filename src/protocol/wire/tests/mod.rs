@@ -188,7 +188,8 @@ fn operations_of_later_versions_are_unsupported() {
     );
     assert!(failure.message.starts_with(&start), "{}", failure.message);
     let failure = refused(&"x".repeat(100_000), 0, |_| {});
-    assert!(failure.message.len() < 500, "a name is not repeated at any length");
+    let known = Op::NAMES.join(", ").len();
+    assert!(failure.message.len() < known + 120, "a name is not repeated at any length");
 }
 
 #[test]
