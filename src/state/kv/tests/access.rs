@@ -275,6 +275,103 @@ fn small_overwrites_count_for_their_token_until_the_store_takes_new_data() {
 #[test]
 fn a_token_is_found_by_its_name() {
     let mut replica = Replica::default();
+    let [ann, bob] = ["ann", "bob"].map(|name| replica.create(name, Role::Writer, name));
+    let found =
+        ["ann", "bob", "eve"].map(|name| replica.state.access().number(name).map(TokenId::get));
+    assert_eq!(found, [Some(ann), Some(bob), None]);
+}
+
+/// Nodes refuse these writes before they propose them. Replay needs them: stored logs have some.
+#[test]
+fn stored_entries_that_a_node_would_refuse_keep_their_effect() {
+    let mut replica = Replica::default();
+    let grant = Grant { role: Role::Admin, prefixes: vec![bytes("a/")] };
+    let team = Token { name: "team".to_owned(), grant, ends_at: 10 };
+    replica.access(AccessOp::Create { token: team, hash: [1; 32] }).unwrap();
+    let team = replica.state.applied().0;
+    replica.apply(&Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }).unwrap();
+    replica.write(put("b", "1")).unwrap();
+    let compact = WriteOp::Compact { revision: replica.state.revision() };
+    for op in [access(token("lasting", Role::Admin, "a/")), compact] {
+        replica.by(team, write(0, 0, op)).unwrap();
+    }
+}
+
+#[test]
+fn a_token_for_one_lock_cannot_revoke_a_nested_lock() {
+    let mut replica = Replica::default();
+    let grant = Grant { role: Role::Writer, prefixes: vec![ResourceKind::Lock.only("a").unwrap()] };
+    let token = Token { name: "a".to_owned(), grant, ends_at: 0 };
+    replica.access(AccessOp::Create { token, hash: [1; 32] }).unwrap();
+    let token = replica.state.applied().0;
+    for (lease, key, is_own) in [(1, "lock/a/1", true), (2, "lock/a/b/2", false)] {
+        replica.write(WriteOp::GrantLease { lease, ttl_ms: 9_000 }).unwrap();
+        let (key, value) = (bytes(key), bytes(""));
+        replica.write(WriteOp::Put { key, value, lease, return_previous: false }).unwrap();
+        let revoked = replica.by(token, write(0, 0, WriteOp::RevokeLease { lease }));
+        assert_eq!(revoked.is_ok(), is_own, "{revoked:?}");
+    }
+}
+
+impl Replica {
+    fn reach_level_6(&mut self) {
+        self.apply(&Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }).unwrap();
+    }
+
+    /// Creates a token whose hash is its name's first letter, and returns its number.
+    fn create_with(&mut self, name: &str, role: Role, prefix: Bytes, ends_at: u64) -> u64 {
+        let token =
+            Token { name: name.into(), grant: Grant { role, prefixes: vec![prefix] }, ends_at };
+        self.access(AccessOp::Create { token, hash: [name.as_bytes()[0]; 32] }).unwrap();
+        self.state.applied().0
+    }
+}
+
+fn widen(name: &str, prefix: &str) -> AccessOp {
+    AccessOp::Grant { name: name.into(), role: None, prefixes: vec![bytes(prefix)] }
+}
+
+fn rotate(name: &str, secret: u8, old_ends_at: u64, ends_at: u64) -> AccessOp {
+    AccessOp::Rotate { name: name.into(), hash: [secret; 32], old_ends_at, ends_at }
+}
+
+#[test]
+fn new_roles_and_changes_of_tokens_wait_for_the_upgrade() {
+    let roles = [Role::Operator, Role::Monitor, Role::Backup].map(|role| token("a", role, ""));
+    assert_eq!(roles.map(|op| of_write(&access(op))), [V0_8, V0_9, V0_9]);
+    assert_eq!([widen("a", "a"), rotate("a", 1, 0, 0)].map(|op| of_write(&access(op))), [V0_9; 2]);
+}
+
+#[test]
+fn an_empty_lease_is_only_for_tokens_with_the_keys_of_its_owner() {
+    let mut replica = Replica::default();
+    let [ann, twin, bob] = [("ann", "a"), ("twin", "a"), ("bob", "b")]
+        .map(|(name, prefix)| replica.create(name, Role::Writer, prefix));
+    let grant = |lease| sessionless(WriteOp::GrantLease { lease, ttl_ms: 9_000 });
+    replica.by(ann, grant(1)).unwrap();
+    replica.reach_level_6();
+    replica.by(bob, sessionless(lend("b1", 1))).expect("an old lease has the old rule");
+    replica.by(ann, grant(2)).unwrap();
+    replica.by(ann, grant(3)).unwrap();
+    let mut replica = replica.reloaded();
+    assert_eq!(replica.state.hash(), replica.state.recompute_hash());
+    let ends = [WriteOp::RevokeLease { lease: 2 }, WriteOp::EndLeaseWhenEmpty { lease: 2 }];
+    for op in ends.into_iter().chain([lend("b2", 2)]) {
+        assert_eq!(code(&replica.by(bob, sessionless(op))), Some(ErrorCode::PermissionDenied));
+    }
+    replica.by(twin, sessionless(lend("a2", 2))).unwrap();
+    replica.access(revoke("ann")).unwrap();
+    replica.by(bob, sessionless(lend("b3", 3))).expect("its owner is gone");
+}
+
+#[test]
+fn etcds_users_share_their_empty_leases_with_each_other_but_not_with_a_token() {
+    let mut replica = Replica::default();
+    replica.reach_level_6();
+    let token = replica.create("token", Role::Writer, "a");
+    let keys = Keys { key: bytes("a"), range_end: bytes("b") };
+    replica.write(change_role(RoleChange::Add)).unwrap();
+    replica.write(change_role(RoleChange::Grant(keys, Permission::ReadWrite))).unwrap();
     let [_, ann, bob] = [("root", "root"), ("ann", "app"), ("bob", "app")].map(|(name, role)| {
         let change = |change| WriteOp::Users(Box::new(UserOp::User(name.to_owned(), change)));
         replica.write(change(UserChange::Add(None))).unwrap();
