@@ -35,20 +35,28 @@ impl Client {
 
     /// Like [`Self::first_reply`], from what this node has applied.
     pub(super) fn refused(&self, op: WriteOp, id: WriteId, refusal: Failure) -> Outcome {
-        let WriteId { session, id, acked } = id;
-        let Some(session) = session.filter(|_| is_lack_of_space_or_level(&refusal)) else {
-            return Outcome::failed(refusal);
-        };
+        let kept = is_lack_of_space_or_level(&refusal).then(|| self.kept(op, id)).flatten();
+        kept.unwrap_or_else(|| Outcome::failed(refusal))
+    }
+
+    /// The reply to an earlier attempt of this write, if one was acknowledged. Executes nothing.
+    pub async fn kept_reply(&self, op: &WriteOp, id: WriteId) -> Result<Option<OpResult>, Failure> {
+        if id.session.is_none() {
+            return Ok(None);
+        }
+        self.catch_up().await?;
+        Ok(self.kept(op.clone(), id).map(|outcome| outcome.result))
+    }
+
+    fn kept(&self, op: WriteOp, WriteId { session, id, acked }: WriteId) -> Option<Outcome> {
+        let session = session?.get();
         if let Err(failure) = self.gateway.node_status.shared.require_trust() {
-            return Outcome::failed(failure);
+            return Some(Outcome::failed(failure));
         }
         let value_bytes = self.gateway.limits.value_bytes;
-        let write = Command::Write { session: session.get(), id, acked, value_bytes, op };
+        let write = Command::Write { session, id, acked, value_bytes, op };
         let state = self.gateway.state.read();
-        match state.kept_reply(self.token(), &write) {
-            Some(result) => Outcome::at(state.applied(), result),
-            None => Outcome::failed(refusal),
-        }
+        state.kept_reply(self.token(), &write).map(|result| Outcome::at(state.applied(), result))
     }
 
     /// Waits until this node has applied all earlier attempts of a write. To do so it renews the

@@ -1,11 +1,11 @@
 //! Answers the questions that visit many keys or changes, such as what takes the space. They read a
 //! copy of the state on another thread, so that they hold up no other read or write.
 
-use quorate_protocol::wire::client::Failure;
 use quorate_protocol::wire::client::rights::{Need, Rights};
+use quorate_protocol::wire::client::{Failure, QueueCounts};
 use quorate_state::kv::StateMachine;
 
-use super::Client;
+use super::{Client, Gateway};
 use crate::gateway::auth::caller::Caller;
 use crate::runtime::tasks;
 use quorate_core::replica::refusals::leaving;
@@ -28,6 +28,15 @@ impl Asker {
     /// `permission_denied`, naming the caller and the right.
     pub fn require(&self, need: Need) -> Result<(), Failure> {
         self.rights.check(&self.name, || vec![need])
+    }
+}
+
+impl Gateway {
+    /// Passes the counts of all queues to `count`, which must be quick. Does nothing if the state is busy.
+    pub fn with_queues(&self, count: impl FnOnce(&mut dyn Iterator<Item = QueueCounts>)) {
+        if let Some(state) = self.state.read_soon() {
+            count(&mut state.queues());
+        }
     }
 }
 

@@ -292,6 +292,23 @@ groups:
           summary: 'The keys under {{ $labels.prefix }} have reached 80 % of their quota'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateprefixquota'
 
+      - alert: QuorateDeadItems
+        expr: max by (job, queue) (quorate_queue_dead_items) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.queue "A queue" }} has {{ $value }} items that have used up their attempts'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratedeaditems'
+
+      # The minimum, because a node that is cut off still sees items that are long done.
+      - alert: QuorateQueueStalled
+        expr: min by (job, queue) (quorate_queue_oldest_item_age_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.queue "A queue" }} has an item that has waited for a worker for over 15 minutes'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratequeuestalled'
+
       - alert: QuorateLowMemory
         expr: max_over_time(quorate_alarm_active{alarm="low_memory"}[2m]) == 1
         labels: {severity: critical}

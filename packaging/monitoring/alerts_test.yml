@@ -526,6 +526,36 @@ tests:
         exp_samples:
           - {labels: '{prefix="one/",severity="warning"}', value: 1}
 
+  - name: 'QuorateDeadItems: an item dies, and is retried'
+    interval: 1m
+    input_series:
+      - series: quorate_queue_dead_items{job="quorate",instance="a",queue="mails/dead"}
+        values: 0x4 1x9 0x4
+    promql_expr_test:
+      - expr: count by (queue, severity) (ALERTS{alertname="QuorateDeadItems",alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{queue="mails/dead",severity="warning"}', value: 1}
+      - expr: count by (queue, severity) (ALERTS{alertname="QuorateDeadItems",alertstate="firing"})
+        eval_time: 16m
+        exp_samples: []
+
+  - name: 'QuorateQueueStalled: one node lags, and then the workers stop'
+    interval: 1m
+    input_series:
+      - series: quorate_queue_oldest_item_age_seconds{job="quorate",instance="a",queue="mails"}
+        values: 1000x19
+      - series: quorate_queue_oldest_item_age_seconds{job="quorate",instance="b",queue="mails"}
+        values: 3x9 901x9
+    promql_expr_test:
+      - expr: count by (queue, severity) (ALERTS{alertname="QuorateQueueStalled",alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (queue, severity) (ALERTS{alertname="QuorateQueueStalled",alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{queue="mails",severity="warning"}', value: 1}
+
   - name: 'QuorateLowMemory: a node lacks memory for a moment'
     interval: 1m
     input_series:

@@ -18,13 +18,16 @@ pub mod usage;
 
 use clap::CommandFactory;
 
-use args::{BackupCommand, Cli, Command, Common, ConfigCommand, LeaseCommand, MigrateArgs, help};
+use args::{
+    BackupCommand, Cli, Command, Common, ConfigCommand, LeaseCommand, MigrateArgs, QueueCommand,
+    help,
+};
 use cluster::{
     certs, checkpoints, configuration, events, members, node, playground, run_all_nodes,
     run_as_etcd, status, tokens, top,
 };
-use data::{export, history, import, keys, range, txn, watch};
-use locks::{lease, lock};
+use data::{expiry, export, history, import, keys, range, txn, watch};
+use locks::{lease, lock, queue};
 use repair::{backup, doctor, du, fsync_benchmark, migrate, quota, recover, restore, rollback};
 use shared::connect::{self, run as block_on};
 use shared::output::{self, Failed, print_line};
@@ -100,6 +103,7 @@ fn frees_resources(command: &Command) -> bool {
             | Command::Token { .. }
             | Command::Quota { .. }
             | Command::Compact { .. }
+            | Command::Queue { command: QueueCommand::Remove { .. } }
             | Command::Lease { command: LeaseCommand::Revoke { .. } }
     )
 }
@@ -131,6 +135,9 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Txn(args) => block_on(txn::txn(common, &args)),
         Command::Cas(args) => block_on(keys::cas(common, &args)),
         Command::Incr(args) => block_on(keys::incr(common, &args)),
+        Command::Ttl(args) => block_on(expiry::ttl(common, &args)),
+        Command::Touch(args) => block_on(expiry::touch(common, &args)),
+        Command::Queue { command } => block_on(queue::queue(common, &command)),
         Command::Watch(args) => block_on(watch::watch(common, &args)),
         Command::History(args) => block_on(history::history(common, &args)),
         Command::Lease { command } => block_on(lease::lease(common, &command)),

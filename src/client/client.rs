@@ -11,7 +11,7 @@ use quorate_protocol::client::{Config, Outcome};
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::{
     Append, Begin, CompareAndSwap, Consistency, Delete, ErrorCode, Expect, Get, Increment,
-    KeyRange, MemberInfo, Op, Put, Range, Status, Success, Transaction, Watch,
+    KeyRange, MemberInfo, Op, Put, Range, Status, Success, Watch,
 };
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -30,7 +30,7 @@ use crate::translations::Translations;
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
     Appended, Builder, Committed, Deleted, DeletedRange, Error, Found, Incremented, Read, Store,
-    Swapped, Written, results, unset_arguments,
+    Swapped, Txn, Written, results, unset_arguments,
 };
 
 /// Longer deadlines are cut to this, because adding them to the clock could overflow.
@@ -218,7 +218,7 @@ impl Client {
     /// See [`Client::call`]. `bad_request` if the prefix or a bound is empty: use
     /// [`delete_everything`](Self::delete_everything) or [`delete_from`](Self::delete_from).
     pub async fn delete_range(&self, keys: KeyRange) -> Result<DeletedRange, Error> {
-        self.call(unset_arguments::delete_range(keys), None).await.map(results::deleted_range)
+        self.call(unset_arguments::delete_range(keys)?, None).await.map(results::deleted_range)
     }
 
     /// Removes the key `start` and all keys after it, atomically.
@@ -226,7 +226,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`]. `bad_request` if `start` is empty.
     pub async fn delete_from(&self, start: impl Into<Bytes>) -> Result<DeletedRange, Error> {
-        self.call(unset_arguments::delete_from(start.into()), None)
+        self.call(unset_arguments::delete_from(start.into())?, None)
             .await
             .map(results::deleted_range)
     }
@@ -239,16 +239,15 @@ impl Client {
         self.call(unset_arguments::delete_everything(), None).await.map(results::deleted_range)
     }
 
-    /// Executes a transaction, such as a [`Txn`](crate::Txn), atomically.
+    /// Executes a transaction, such as a [`Txn`], atomically.
     ///
     /// # Errors
     /// See [`Client::call`]. A false condition is not an error. If an operation fails, the
     /// transaction fails with that error and writes nothing.
-    pub async fn transaction(
-        &self,
-        transaction: impl Into<Transaction>,
-    ) -> Result<Committed, Error> {
-        self.call(Op::Transaction(transaction.into()), None).await.map(results::committed)
+    pub async fn transaction(&self, transaction: impl Into<Txn>) -> Result<Committed, Error> {
+        self.call(Op::Transaction(transaction.into().checked()?), None)
+            .await
+            .map(results::committed)
     }
 
     /// Watches keys for changes, from the next revision or from a given one. The watch reports
@@ -383,9 +382,6 @@ impl Client {
 
     /// Passes a call to the client's task. Returns `reply` if the task cannot accept the call.
     fn send(&self, op: Op, deadline: Option<Duration>, reply: Reply) -> Result<(), (Reply, Error)> {
-        if let Some(error) = unset_arguments::refusal(&op) {
-            return Err((reply, error));
-        }
         let blocks = if writes(&op) { Block::of_caller(self) } else { Vec::new() };
         let within = deadline.unwrap_or(self.deadline).min(LONGEST_DEADLINE);
         let deadline = Instant::now() + within;

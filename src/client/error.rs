@@ -89,6 +89,10 @@ impl Error {
         }
     }
 
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        matches!(self, Error::NotExecuted { code, message, .. } if Failure::new(*code, message).is_out_of_space())
+    }
+
     pub(crate) fn refused(code: ErrorCode, message: &str) -> Self {
         Failure::new(code, message).into()
     }

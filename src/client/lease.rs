@@ -2,6 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -80,22 +81,51 @@ pub struct Lease {
     validity: LeaseDeadline,
     renewing: Task,
     released: bool,
+    /// Whether its number was used, so that the program may have attached keys.
+    is_used: AtomicBool,
 }
 
 impl Lease {
     pub(crate) async fn begin(client: &Client, ttl: Duration) -> Result<Self, Error> {
         let (renewer, sent) = grant(client, ttl).await.map_err(Error::before_main_write)?;
+        Ok(Self::renewed_by(client, renewer, sent))
+    }
+
+    /// Takes over the lease that a node has granted for a request which was `sent` at that time.
+    pub(crate) async fn adopt(
+        client: &Client,
+        number: u64,
+        ttl: Duration,
+        sent: Duration,
+    ) -> Result<Self, Error> {
+        let mut renewer = Renewer::new(client.clone(), number, ttl);
+        let sent = refresh(&mut renewer, sent, clock::now() + client.deadline()).await?;
+        Ok(Self::renewed_by(client, renewer, sent))
+    }
+
+    fn renewed_by(client: &Client, renewer: Renewer, sent: Duration) -> Self {
         let Renewer { number, ttl, .. } = renewer;
         let validity = LeaseDeadline::new(sent + safe_ttl(ttl));
         let renewing =
             Task::spawn(client.runtime(), keep_until_lost(renewer, validity.clone(), sent));
-        Ok(Self { client: client.clone(), number, ttl, validity, renewing, released: false })
+        let is_used = AtomicBool::new(false);
+        Self { client: client.clone(), number, ttl, validity, renewing, released: false, is_used }
+    }
+
+    /// Ends an adopted lease whose key is deleted. The node has ended it too, unless it has other keys.
+    pub(crate) fn has_lost_its_key(mut self) {
+        if !self.is_used.load(Ordering::Relaxed) {
+            self.released = true;
+            self.renewing.end();
+            self.validity.release();
+        }
     }
 
     /// The lease's number, used to attach keys with [`Put::lease`](crate::Put::lease) or
     /// [`Txn::put_on`](crate::Txn::put_on).
     #[must_use]
     pub fn number(&self) -> u64 {
+        self.is_used.store(true, Ordering::Relaxed);
         self.number
     }
 
@@ -173,7 +203,7 @@ impl Lease {
             let text = format!("lease {} is lost: take a new one", self.number);
             return Err(Error::refused(ErrorCode::NotFound, &text));
         }
-        Ok(self.number)
+        Ok(self.number())
     }
 
     /// Like [`put`](Self::put), but only if the key matches `expect`. Returns whether it did. With
@@ -340,7 +370,7 @@ impl Client {
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
-        let put = unset_arguments::put_on(lease, key.into(), value.into());
+        let put = unset_arguments::put_on(lease, key.into(), value.into())?;
         self.call(put, None).await.map(results::written)
     }
 }

@@ -49,8 +49,13 @@ impl LeaseDeadline {
 
     /// Ends the lease at its holder's wish.
     pub(crate) fn release(&self) {
-        self.is_news.store(false, Ordering::SeqCst);
+        self.expect_end();
         self.end();
+    }
+
+    /// Notes that the holder has asked for the lease's end, so that it is no loss.
+    pub(crate) fn expect_end(&self) {
+        self.is_news.store(false, Ordering::SeqCst);
     }
 
     /// Logs the loss, once.

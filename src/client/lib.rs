@@ -178,6 +178,7 @@ pub use quorate_protocol::wire::client::{
     OtherStore, PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status,
     Success, Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
+pub use quorate_protocol::wire::client::{ItemState, Origin, QueueCounts, QueueItem, QueueItems};
 pub use range_mirror::Following;
 pub use registration::Registration;
 #[doc(hidden)]
@@ -189,6 +190,7 @@ pub use wait_queue::Contender;
 // Shared with the `quorate` command. They may change in any version.
 #[doc(hidden)]
 pub use token_file::{TOKEN_LOG, TokenFile};
+pub use ttl_keys::Ttl;
 pub use txn::{Committed, Txn};
 pub use view::View;
 pub use watching::Watching;

@@ -23,6 +23,9 @@ pub enum LockError {
     /// A call to the cluster failed.
     #[error(transparent)]
     Client(#[from] Error),
+    /// A queue's item was given back instead of acknowledged, because a condition was false.
+    #[error("a condition is false, so the item was given back to its queue")]
+    ConditionFailed,
 }
 
 /// A guard for a lock, a semaphore slot or a leadership. Dropping the guard releases the lock. If
@@ -64,8 +67,8 @@ impl Held {
         Self { slots, ..self }
     }
 
-    pub(crate) fn client(&self) -> &Client {
-        &self.client
+    pub(crate) fn into_lease(self) -> Lease {
+        self.lease
     }
 
     /// Goes on with the wait of this place, so that its removal is noticed before the next renewal.

@@ -56,7 +56,7 @@ impl Store {
             return Err(Error::refused(ErrorCode::BadRequest, &text));
         }
         let client = self.client();
-        let outcome = client.call(payment(key.as_ref(), amount, txn.into()), None).await;
+        let outcome = client.call(payment(key.as_ref(), amount, txn.checked()?), None).await;
         Ok(spent(&results::committed(client.resolved_by(as_transaction, outcome)?)))
     }
 }

@@ -1,6 +1,6 @@
 //! The result types of the client's calls.
 
-use quorate_protocol::wire::client::{KeyValue, Success};
+use quorate_protocol::wire::client::{KeyValue, QueueCounts, QueueItem, Success};
 
 use crate::txn::Committed;
 
@@ -102,6 +102,22 @@ pub struct DeletedRange {
     pub deleted: u64,
 }
 
+/// The result of a write to a queue.
+pub(crate) struct QueueReply {
+    pub(crate) item: Option<Box<QueueItem>>,
+    /// How many items have moved to the dead queue.
+    pub(crate) dead: u64,
+    /// Whether a take has stopped before it reached a ready item.
+    pub(crate) more: bool,
+}
+
+impl QueueReply {
+    /// The number of the item that was put.
+    pub(crate) fn number(self) -> u64 {
+        self.item.map_or(0, |item| item.number)
+    }
+}
+
 /// Defines functions that convert a `Success` to an operation's result type. The core decodes each
 /// reply according to its request, so any other variant is a bug.
 macro_rules! reading {
@@ -130,6 +146,9 @@ reading! {
         DeletedRange { revision, index, deleted }, DeletedRange;
     committed: Success::Transaction { revision, index, succeeded, results } =>
         Committed { revision, index, succeeded, results }, Committed;
+    queue: Success::Queue { item, dead, more, .. } => QueueReply { item, dead, more }, QueueReply;
+    queues: Success::Queues { queues, more, .. } => (queues, more), (Vec<QueueCounts>, bool);
+    queue_items: Success::QueueItems { items, more, .. } => (items, more), (Vec<QueueItem>, bool);
     lease: Success::Lease(lease) => lease, quorate_protocol::wire::client::Lease;
     leases: Success::Leases(leases) => leases, Vec<quorate_protocol::wire::client::Lease>;
     revoked: Success::Delete { deleted, .. } => deleted, u64;

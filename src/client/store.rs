@@ -10,13 +10,14 @@ use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, try_unfold};
 use quorate_protocol::wire::client::{
-    Delete, Expect, Get, KeyRange, KeyValue, Op, Put, Range, Transaction, Watch,
+    CompareAndSwap, Delete, Expect, Expiring, Get, KeyRange, KeyValue, Op, Put, Range, Watch,
 };
 
 use crate::pages::Pages;
 use crate::range_mirror::Following;
+use crate::ttl_keys::expiring;
 use crate::watching::{Watching, watched};
-use crate::{Client, Committed, Error, Swapped, results};
+use crate::{Client, Committed, Error, Swapped, Txn, results};
 
 /// The key-value interface that suits most programs. Get one from [`Client::store`]; it shares the
 /// client's connection and session.
@@ -82,8 +83,7 @@ impl Store {
     /// new revision.
     ///
     /// # Errors
-    /// See [`Client::call`]. `bad_request` if `ttl` is less than a second, and `timeout` if it
-    /// repeatedly ran out before the key could be written.
+    /// See [`Client::call`]. `bad_request` if `ttl` is less than a second.
     pub async fn put_with_ttl(
         &self,
         key: impl AsRef<[u8]>,
@@ -91,7 +91,8 @@ impl Store {
         ttl: Duration,
     ) -> Result<u64, Error> {
         let put = Put { key: copied(key), value: copied(value), ..Put::default() };
-        Ok(results::written(self.client.put_expiring(put, ttl).await?).revision)
+        Ok(results::written(self.client.call(expiring(Expiring::Put(put), ttl), None).await?)
+            .revision)
     }
 
     /// Sets a key and returns its previous entry.
@@ -133,7 +134,9 @@ impl Store {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<Swapped, Error> {
-        self.client.swap_expiring(key.as_ref(), expect, value.as_ref(), ttl).await
+        let swap = CompareAndSwap { key: copied(key), expect, value: Some(copied(value)) };
+        let swap = expiring(Expiring::CompareAndSwap(swap), ttl);
+        self.client.call(swap, None).await.map(results::swapped)
     }
 
     /// Sets a key to the value that `change` computes from its entry; `None` leaves the key
@@ -205,7 +208,7 @@ impl Store {
     }
 
     /// Like [`increment`](Self::increment), for a counter that is deleted `ttl` after it was created.
-    /// Later increments do not extend that time, and give none to a counter that has none.
+    /// Later increments do not extend that time. A counter that does not expire gets it.
     ///
     /// # Errors
     /// See [`increment`](Self::increment) and [`put_with_ttl`](Self::put_with_ttl).
@@ -226,14 +229,11 @@ impl Store {
         self.increment(key, number).await
     }
 
-    /// Executes a transaction, such as a [`Txn`](crate::Txn).
+    /// Executes a transaction, such as a [`Txn`].
     ///
     /// # Errors
     /// See [`Client::transaction`].
-    pub async fn transaction(
-        &self,
-        transaction: impl Into<Transaction>,
-    ) -> Result<Committed, Error> {
+    pub async fn transaction(&self, transaction: impl Into<Txn>) -> Result<Committed, Error> {
         self.client.transaction(transaction).await
     }
 

@@ -1,12 +1,16 @@
 //! A builder for transactions.
 
+use std::time::Duration;
+
 use quorate_protocol::wire::client::{
-    Append, Compare, Delete, Get, Increment, KeyRange, KeyValue, Op, Put, Range, Relation, Success,
-    Target, Transaction,
+    Append, Compare, Delete, Expiring, Get, Increment, KeyRange, KeyValue, Op, Put, QueueAction,
+    QueueOp, Range, Relation, Success, Target, Transaction,
 };
 
 use crate::store::copied;
-use crate::{Expect, Held, unset_arguments};
+use crate::ttl_keys::{expiring, millis};
+use crate::unset_arguments::{self, Mistake};
+use crate::{Expect, Held, Taken};
 
 /// A transaction builder. Add conditions, then the operations to run if all conditions hold.
 /// Operations after [`otherwise`](Self::otherwise) run if any condition fails. Without conditions,
@@ -28,17 +32,26 @@ use crate::{Expect, Held, unset_arguments};
 pub struct Txn {
     transaction: Transaction,
     otherwise: bool,
+    /// The first argument that was refused. A builder cannot fail, so the call that sends it does.
+    mistake: Option<Mistake>,
 }
 
+impl From<Transaction> for Txn {
+    fn from(transaction: Transaction) -> Self {
+        Self { transaction, ..Self::default() }
+    }
+}
+
+/// A transaction with a refused argument becomes a put without a key, which every node refuses.
 impl From<Txn> for Transaction {
     fn from(txn: Txn) -> Self {
-        txn.transaction
+        txn.checked().unwrap_or_else(|_| Txn::new().put("", "").transaction)
     }
 }
 
 impl From<Txn> for Op {
     fn from(txn: Txn) -> Self {
-        Op::Transaction(txn.transaction)
+        Op::Transaction(txn.into())
     }
 }
 
@@ -46,6 +59,17 @@ impl Txn {
     /// Creates an empty transaction.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    pub(crate) fn checked(self) -> Result<Transaction, Mistake> {
+        self.mistake.map_or(Ok(self.transaction), Err)
+    }
+
+    fn checked_op(self, op: Result<Op, Mistake>) -> Self {
+        match op {
+            Ok(op) => self.op(op),
+            Err(mistake) => Self { mistake: self.mistake.or(Some(mistake)), ..self },
+        }
     }
 
     /// A transaction whose condition is that the key matches `expect`.
@@ -120,7 +144,23 @@ impl Txn {
 
     /// Sets a key that is deleted when the lease ends. The transaction is refused if `lease` is 0.
     pub fn put_on(self, lease: u64, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
-        self.op(unset_arguments::put_on(lease, copied(key), copied(value)))
+        self.checked_op(unset_arguments::put_on(lease, copied(key), copied(value)))
+    }
+
+    /// Sets a key that is deleted after `ttl`.
+    pub fn put_with_ttl(
+        self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Self {
+        let put = Put { key: copied(key), value: copied(value), ..Put::default() };
+        self.op(expiring(Expiring::Put(put), ttl))
+    }
+
+    /// Gives a key a new time to live. The transaction fails with `not_found` if there is no such key.
+    pub fn touch_with_ttl(self, key: impl AsRef<[u8]>, ttl: Duration) -> Self {
+        self.op(Op::Touch { key: copied(key), ttl_ms: Some(millis(ttl)) })
     }
 
     /// Adds bytes at the end of a key's value.
@@ -133,6 +173,33 @@ impl Txn {
         self.op(Op::Increment(Increment { key: copied(key), by }))
     }
 
+    /// Adds to a decimal number, and makes it expire after `ttl` unless it expires already.
+    pub fn increment_with_ttl(self, key: impl AsRef<[u8]>, by: i64, ttl: Duration) -> Self {
+        self.op(expiring(Expiring::Increment(Increment { key: copied(key), by }), ttl))
+    }
+
+    /// Appends an item to a queue, which is a name or a `&`[`Queue`](crate::Queue).
+    pub fn enqueue(self, queue: impl AsRef<str>, value: impl AsRef<[u8]>) -> Self {
+        self.enqueue_after(queue, value, Duration::ZERO)
+    }
+
+    /// Like [`enqueue`](Self::enqueue), for an item that no worker takes before `delay` has passed.
+    pub fn enqueue_after(
+        self,
+        queue: impl AsRef<str>,
+        value: impl AsRef<[u8]>,
+        delay: Duration,
+    ) -> Self {
+        let action = QueueAction::Put { value: copied(value), delay_ms: millis(delay) };
+        self.op(QueueOp { queue: queue.as_ref().to_owned(), action }.into())
+    }
+
+    /// Removes a taken item. The transaction fails with `not_found` if its claim is lost. Drop the
+    /// item afterwards. For a single item, [`Taken::acknowledge_with`] does both.
+    pub fn acknowledge(self, item: &Taken) -> Self {
+        self.op(item.acknowledgement())
+    }
+
     /// Removes a key.
     pub fn delete(self, key: impl AsRef<[u8]>) -> Self {
         self.op(Op::Delete(Delete { key: copied(key), ..Delete::default() }))
@@ -140,12 +207,12 @@ impl Txn {
 
     /// Removes the keys of a range. The transaction is refused if the prefix or a bound is empty.
     pub fn delete_range(self, keys: KeyRange) -> Self {
-        self.op(unset_arguments::delete_range(keys))
+        self.checked_op(unset_arguments::delete_range(keys))
     }
 
     /// Removes the key `start` and all keys after it. The transaction is refused if `start` is empty.
     pub fn delete_from(self, start: impl AsRef<[u8]>) -> Self {
-        self.op(unset_arguments::delete_from(copied(start)))
+        self.checked_op(unset_arguments::delete_from(copied(start)))
     }
 
     /// Removes every key of the store.
@@ -164,8 +231,8 @@ impl Txn {
     }
 
     /// Adds a nested transaction with its own conditions.
-    pub fn transaction(self, inner: impl Into<Transaction>) -> Self {
-        self.op(Op::Transaction(inner.into()))
+    pub fn transaction(self, inner: impl Into<Txn>) -> Self {
+        self.checked_op(inner.into().checked().map(Op::Transaction))
     }
 }
 

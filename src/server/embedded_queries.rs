@@ -102,6 +102,7 @@ impl Probe {
             connections,
             &api,
             Format::Prometheus,
+            |_| true,
         ))
     }
 }

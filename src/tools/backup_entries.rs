@@ -9,8 +9,8 @@ use quorate_state::kv::backup::Head;
 use crate::Frontend;
 use crate::text::escape;
 
-/// Verifies the whole file, then passes each entry of the prefix to `found`, in order. Returns the
-/// file's head.
+/// Verifies the whole file, then passes each entry of the prefix to `found`, in order, with the
+/// milliseconds that its lease had left. Returns the file's head.
 ///
 /// # Errors
 /// If the file cannot be read, or `found` fails.
@@ -18,9 +18,9 @@ pub fn each_entry<E: From<quorate_backup::Error>>(
     frontend: &dyn Frontend,
     source: &BackupInput<'_>,
     prefix: &[u8],
-    mut found: impl FnMut(KeyValue) -> Result<(), E>,
+    mut found: impl FnMut(KeyValue, Option<u64>) -> Result<(), E>,
 ) -> Result<Head, E> {
-    let (backup, _) = Verified::read(frontend, source, &std::env::temp_dir(), 0)?;
+    let (backup, outline) = Verified::read(frontend, source, &std::env::temp_dir(), 0)?;
     let head = &backup.head;
 
     let cluster = escape(head.cluster.as_bytes());
@@ -30,7 +30,8 @@ pub fn each_entry<E: From<quorate_backup::Error>>(
             let entry =
                 record.entry().ok_or_else(|| damaged(source.path, "a key cannot be read"))?;
             if entry.key.starts_with(prefix) {
-                found(entry)?;
+                let left_ms = (entry.lease != 0).then(|| outline.time_left_ms(entry.lease));
+                found(entry, left_ms)?;
             }
         }
         Ok::<_, E>(())

@@ -170,7 +170,8 @@ async fn a_past_moment_has_its_keys_leases_and_quotas_and_undoes_a_mistake() {
         new.start_node(1);
         new.leader().await;
         let [keys, meta, leases, quotas] = show(&new);
-        assert_eq!([&keys, &meta, &quotas], [&before[0], &before[1], &before[3]], "{to}");
+        assert_eq!(crate::cli::timeless(&keys), crate::cli::timeless(&before[0]), "{to}");
+        assert_eq!([&meta, &quotas], [&before[1], &before[3]], "{to}");
         assert!(leases.contains(lease.trim()), "{leases}");
     }
     let early = run(archive.command(&cluster, "export --from DEST --to -1h"));

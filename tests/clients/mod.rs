@@ -16,6 +16,7 @@ mod rust_coordination;
 mod rust_habits;
 mod rust_only;
 mod rust_process;
+mod rust_queues;
 mod rust_recipes;
 mod rust_store;
 mod scenarios;

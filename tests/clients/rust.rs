@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_client::{
     Builder, Client, Error, Expect, Held, KeyRange, KeyValue, Lease, LockError, Registration,
-    Store, Success, Txn, Watch, Watched,
+    Store, Success, Ttl, Txn, Watch, Watched,
 };
 use quorate_harness::wait_for;
 use serde_json::{Value, json};
@@ -48,6 +48,7 @@ fn how(error: &Error) -> String {
 fn lost(error: LockError) -> String {
     match error {
         LockError::Client(error) => how(&error),
+        LockError::ConditionFailed => "not executed: condition_failed".to_owned(),
         _ => "lost".to_owned(),
     }
 }
@@ -110,9 +111,8 @@ impl Rust {
                 store.increment(word(1), by).await.map(|sum| json!(sum.to_string()))
             }
             "increment within" => increment_within(&client, what).await.ok_or("timeout")?,
-            "increment for" => {
-                let ttl = Duration::from_millis(what[2].as_u64().unwrap());
-                store.increment_with_ttl(word(1), 1, ttl).await.map(|sum| json!(sum.to_string()))
+            "put for" | "put for together" | "increment for" | "ttl" | "touch" => {
+                expiry(&store, deed, what).await
             }
             "spend" => spend(&client, what).await,
             "end lease of" => {
@@ -141,10 +141,6 @@ impl Rust {
             }
             "scan" | "scan first" | "scan keys" | "count" | "count first" => {
                 scan(&client, deed, what).await
-            }
-            "put for" => {
-                let ttl = Duration::from_millis(what[3].as_u64().unwrap());
-                store.put_with_ttl(word(1), word(2), ttl).await.map(|_| Value::Null)
             }
             "transfer" => {
                 let txn = Txn::new().if_value(word(1), word(3)).increment(word(1), -number(4));
@@ -381,6 +377,28 @@ impl Rust {
         };
         Some(done)
     }
+}
+
+/// Runs the steps on keys that expire.
+async fn expiry(store: &Store, kind: &str, step: &Value) -> Result<Value, Error> {
+    let word = |place: usize| step[place].as_str().unwrap();
+    let time = |place: usize| Duration::from_millis(step[place].as_u64().unwrap());
+    Ok(match kind {
+        "put for" => store.put_with_ttl(word(1), word(2), time(3)).await.map(|_| Value::Null)?,
+        "put for together" => {
+            let put = Txn::new().put_with_ttl(word(1), "1", time(3));
+            let both = put.increment_with_ttl(word(2), 1, time(3));
+            store.transaction(both).await.map(|_| Value::Null)?
+        }
+        "increment for" => json!(store.increment_with_ttl(word(1), 1, time(2)).await?.to_string()),
+        "touch" if step[2].is_null() => json!(store.touch(word(1)).await?),
+        "touch" => json!(store.touch_with_ttl(word(1), time(2)).await?),
+        _ => match store.ttl(word(1)).await? {
+            Some(Ttl::Left(left)) => json!(left.as_millis().div_ceil(60_000)),
+            Some(Ttl::Forever) => json!("for ever"),
+            None => Value::Null,
+        },
+    })
 }
 
 async fn scan(client: &Client, kind: &str, step: &Value) -> Result<Value, Error> {

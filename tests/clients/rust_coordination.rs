@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, Contender, Held, Leaders, LockError, Queue, Taken, Txn, View};
+use quorate_client::{
+    Client, Contender, Held, Leaders, LockError, Queue, QueueCounts, QueueItem, Taken, Txn, View,
+};
 use serde_json::{Value, json};
 
 use super::rust::{pair, text};
@@ -25,6 +27,11 @@ fn value_of(leader: Option<Contender>) -> Value {
     json!(leader.map(|leader| string(&leader.value)))
 }
 
+fn described(item: &QueueItem) -> String {
+    let value = String::from_utf8_lossy(item.value.as_deref().unwrap());
+    format!("{} {} {value}", item.number, item.state.as_str())
+}
+
 fn time(milliseconds: &Value) -> Duration {
     Duration::from_millis(milliseconds.as_u64().unwrap_or(0))
 }
@@ -36,7 +43,10 @@ fn with_options(mut queue: Queue, options: &Value) -> Queue {
     if let Some(name) = options["dead"].as_str() {
         queue = queue.dead(name);
     }
-    queue.retry_delay(time(&options["retry_delay"]))
+    match &options["retry_delay"] {
+        Value::Null => queue,
+        delay => queue.retry_delay(time(delay)),
+    }
 }
 
 impl Coordination {
@@ -66,6 +76,23 @@ impl Coordination {
             }
             "give back" if step[1].is_null() => self.item.take().unwrap().give_back().await?,
             "give back" => self.item.take().unwrap().give_back_after(time(&step[1])).await?,
+            "acknowledge if absent" => {
+                let once = Txn::new().if_absent(word(1)).put(word(1), "");
+                let _ = self.item.take().unwrap().acknowledge_with(once).await?;
+            }
+            "pass on" => {
+                let successor = Txn::new().enqueue(word(1), word(2));
+                let _ = self.item.take().unwrap().acknowledge_with(successor).await?;
+            }
+            "give back failed" => self.item.take().unwrap().fail(word(1)).await?,
+            "give back untried" => self.item.take().unwrap().give_back_untried().await?,
+            "last error" => return Ok(json!(self.item.as_ref().unwrap().last_error())),
+            "cancel" => return Ok(json!(queue().cancel(step[2].as_u64().unwrap()).await?)),
+            "queue counts" => {
+                let QueueCounts { ready, taken, delayed, .. } = queue().counts().await?;
+                return Ok(json!([ready, taken, delayed]));
+            }
+            "queue items" => return Ok(queue().items().await?.iter().map(described).collect()),
             "view" => self.view.insert(client.view(word(1).as_str())).ready().await?,
             "view entries" => {
                 return Ok(self.view.as_ref().unwrap().entries().values().map(pair).collect());

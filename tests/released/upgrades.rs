@@ -168,7 +168,13 @@ async fn upgraded_nodes_go_back_while_a_member_runs_the_release() {
     upgrade.replace(1, Today).await;
     upgrade.replace(2, Today).await;
     upgrade.let_lead(2).await;
-    for line in ["put brief x --ttl 1h", "quota set tenant/ 1MiB", "snapshot"] {
+    for path in ["PUT /v1/kv/brief?", "POST /v1/kv/hits?op=increment&"] {
+        let request = format!("{path}ttl_ms=3600000");
+        let (status, body) =
+            quorate_harness::raw::http(upgrade.cluster.endpoint(1), &request, b"").unwrap();
+        assert_eq!(status, 200, "{request}: {body}");
+    }
+    for line in ["quota set tenant/ 1MiB", "snapshot"] {
         upgrade.cluster.quorate(&split(line)).success();
     }
     upgrade.replace(1, Released).await;

@@ -48,7 +48,8 @@ impl Expected {
     }
 
     async fn assert_keys_leases_and_tokens(&self, cluster: &Cluster) {
-        assert_eq!(self.run_as_admin(cluster, &["export"]), self.text("jsonl"));
+        let export = crate::cli::timeless(&self.run_as_admin(cluster, &["export"]));
+        assert_eq!(export, self.text("jsonl"));
         assert_eq!(self.json(cluster, &["token", "list"]), self.part("tokens"));
         let leases = cluster.client().await.leases().await.unwrap();
         assert_eq!(leases.len(), 3);

@@ -347,7 +347,11 @@ impl Caller {
         self.rights.is_some()
     }
 
-    pub(crate) fn rights(&self) -> Result<&Rights, Failure> {
+    /// What the caller may do.
+    ///
+    /// # Errors
+    /// If it is not authenticated.
+    pub fn rights(&self) -> Result<&Rights, Failure> {
         self.rights.as_ref().ok_or_else(|| unknown("the token has not been checked"))
     }
 

@@ -47,7 +47,9 @@ class Cluster(Store):
 
     def export(self, *arguments: str) -> set[str]:
         """Returns a line for each key and its value."""
-        return set(self.command("export", *arguments).splitlines())
+        records = map(json.loads, self.command("export", *arguments).splitlines())
+        times = ("ttl_ms", "expires_ms")
+        return {json.dumps({k: v for k, v in it.items() if k not in times}) for it in records}
 
     def mark(self) -> int:
         """Makes a write, and returns its revision."""

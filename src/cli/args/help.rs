@@ -13,11 +13,11 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Data",
         &[
-            "put", "get", "del", "ls", "range", "append", "incr", "cas", "txn", "watch", "history",
-            "session", "import", "verify", "export",
+            "put", "get", "del", "ls", "range", "append", "incr", "cas", "ttl", "touch", "txn",
+            "watch", "history", "session", "import", "verify", "export",
         ],
     ),
-    ("Locks and leases", &["lock", "elect", "observe", "lease"]),
+    ("Locks, queues and leases", &["lock", "elect", "observe", "queue", "lease"]),
     (
         "Cluster",
         &[

@@ -28,8 +28,7 @@ pub struct CellArgs {
     /// Take the first line of a table as a record, although it looks like a header or a title
     #[arg(long, conflicts_with = "header")]
     pub no_header: bool,
-    /// Skip keys that had a lease, such as locks. Otherwise they are imported without it, and never
-    /// expire
+    /// Skip all keys that expire. Otherwise only those are skipped whose time is over or unknown
     #[arg(long)]
     pub skip_leased: bool,
 }
@@ -38,7 +37,7 @@ pub struct CellArgs {
 #[derive(Debug, Args)]
 pub struct ImportArgs {
     /// The file to import; `-` reads standard input. Formats: JSON lines `{"key": .., "value": ..}`
-    /// (or `key_base64`, `value_base64`), an array of such objects, `KEY<tab>VALUE` lines, or the
+    /// (or `key_base64`, `value_base64`; `ttl_ms` makes a key expire), an array of such objects, `KEY<tab>VALUE` lines, or the
     /// output of `etcdctl get --prefix "" -w json` or `consul kv export`
     #[arg(default_value = "-")]
     pub file: String,

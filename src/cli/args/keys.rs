@@ -162,8 +162,32 @@ pub struct IncrArgs {
     /// The amount to add; may be negative
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub by: i64,
-    /// If this creates the key, remove it after this time, such as 30s, 5m or 2h. A key that exists
-    /// keeps its own time, or has none
+    /// Remove the key after this time, such as 30s, 5m or 2h. A key that expires already keeps its
+    /// own time
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    pub ttl: Option<u64>,
+    /// Whether to decode escape sequences
+    #[command(flatten)]
+    pub escapes: Escapes,
+}
+
+/// The arguments of `ttl`.
+#[derive(Debug, Args)]
+pub struct TtlArgs {
+    /// The key
+    pub key: String,
+    /// Whether to decode escape sequences
+    #[command(flatten)]
+    pub escapes: Escapes,
+}
+
+/// The arguments of `touch`.
+#[derive(Debug, Args)]
+pub struct TouchArgs {
+    /// The key
+    pub key: String,
+    /// Remove the key this long from now, such as 30s, 5m or 2h [default: its own time to live, if
+    /// it has one]
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     pub ttl: Option<u64>,
     /// Whether to decode escape sequences

@@ -118,6 +118,7 @@ pub(crate) mod past_time;
 mod playground;
 #[cfg(test)]
 mod printed_commands;
+mod queue;
 mod quota;
 mod range;
 mod rollback;
@@ -132,11 +133,15 @@ pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, 
 pub use config_and_certs::{CertsCommand, ConfigCommand, InitArgs, Signing, Trust, Validity};
 pub use events::EventsArgs;
 pub use import_export::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
-pub use keys::{AppendArgs, CasArgs, DelArgs, Freshness, GetArgs, IncrArgs, PutArgs, WatchArgs};
+pub use keys::{
+    AppendArgs, CasArgs, DelArgs, Freshness, GetArgs, IncrArgs, PutArgs, TouchArgs, TtlArgs,
+    WatchArgs,
+};
 pub use leases_and_locks::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
 pub use members::{AddArgs, LeaderCommand, MemberCommand, ReplaceArgs};
 pub use migrate::MigrateArgs;
 pub use playground::{Chaos, PlaygroundArgs};
+pub use queue::{ChosenItems, QueueCommand, QueuePutArgs, QueueState};
 pub use quota::QuotaCommand;
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
@@ -185,6 +190,10 @@ pub enum Command {
     Cas(CasArgs),
     /// Increment the integer stored in a key
     Incr(IncrArgs),
+    /// Print how long a key has left, in seconds, or `never`
+    Ttl(TtlArgs),
+    /// Extend a key's time to live, without changing its value
+    Touch(TouchArgs),
     /// Print changes to keys as they happen
     Watch(WatchArgs),
     /// Print the past changes of a key
@@ -194,6 +203,12 @@ pub enum Command {
         /// The subcommand
         #[command(subcommand)]
         command: LeaseCommand,
+    },
+    /// List, count, show, add, retry or remove the items of work queues
+    Queue {
+        /// The subcommand
+        #[command(subcommand)]
+        command: QueueCommand,
     },
     /// Run a command while holding a lock
     Lock(LockArgs),

@@ -92,8 +92,9 @@ pub(crate) const TXN_FORMS: &str = r#"A transaction has three paragraphs: the co
 Conditions compare value, version, create, mod or lease, using =, !=, < or >. With < or > and an
 integer, value compares numbers. number("KEY") always compares numbers, and bytes("KEY") never does.
 
-Operations are put KEY VALUE [--lease ID], append KEY VALUE, incr KEY [BY], get [--prefix] KEY,
-del [--prefix] KEY and del --all. If only the third paragraph has any, write `nothing` in the second.
+Operations are put KEY VALUE [--ttl TIME | --lease ID], append KEY VALUE, incr KEY [BY] [--ttl TIME],
+get [--prefix] KEY, del [--prefix] KEY, del --all and enqueue QUEUE VALUE. If only the third paragraph
+has any, write `nothing` in the second.
 
 The same transaction as JSON, with the protocol's field names (use NAME_base64 for binary data):
 

@@ -5,18 +5,19 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use quorate_client::{Client, Error, Limits, Pending};
+use quorate_client::{Client, Error, Limits, Pending, Txn};
 use quorate_etcd::Code;
-use quorate_protocol::wire::client::{Get, Op, Put, Success};
+use quorate_protocol::wire::client::{Expiring, Get, LeaseOp, Op, Put, Success};
 use quorate_state::kv::copy::CopyOp;
 use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{CellArgs, Common, ImportArgs, VerifyArgs};
+use crate::cli::data::imported_items::{self, Items};
 use crate::cli::data::read_ahead::{self, BufferedRecord};
 use crate::cli::shared::connect::{builder, copy_target};
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::records::{Cells, Found, Input, Opened, Record, Records};
+use crate::cli::shared::records::{Cells, Found, Input, Opened, Record, Records, is_item};
 
 /// A progress bar on stderr, or a spinner if the total is unknown. Only shown on a terminal.
 fn bar(total: Option<u64>, quiet: bool) -> ProgressBar {
@@ -62,6 +63,10 @@ impl Pass {
         }
     }
 
+    fn imported(&mut self, held: &BufferedRecord) {
+        held.notes.iter().chain([&held.record]).for_each(|it| self.finished(it, held.read));
+    }
+
     fn seconds(&self) -> f64 {
         self.started.elapsed().as_secs_f64().max(1e-9)
     }
@@ -93,17 +98,21 @@ fn records(opened: Opened<'_>, args: CellArgs) -> Result<Records<'_>, Failed> {
 }
 
 /// Validates the whole input before anything is written, so that a refusal leaves no partial import.
-/// Returns the input, and its revision in etcd.
+/// Returns the input, its revision in etcd, and its items of queues.
 async fn validate(
     mut input: Input,
     args: CellArgs,
     limits: Limits,
-) -> Result<(Input, u64), Failed> {
+) -> Result<(Input, u64, Items), Failed> {
     // Read on another thread to keep the session alive.
     let read = tokio::task::spawn_blocking(move || {
         let records = records(input.read_and_keep(), args)?.silent().within(limits);
-        let revision = records.for_each(&mut |_| Ok(()))?;
-        Ok((input, revision))
+        let mut items = Items::default();
+        let revision = records.for_each(&mut |Found { record, .. }| {
+            items.add(&record.key, &record.value);
+            Ok(())
+        })?;
+        Ok((input, revision, items))
     });
     let read = read.await.unwrap_or_else(|error| Err(Failed::file("the records", &error.into())));
     read.map_err(|failed: Failed| {
@@ -141,7 +150,7 @@ impl Raising<'_> {
     }
 }
 
-/// Runs `quorate import`. Each record is a separate put in a single session, so the puts are
+/// Runs `quorate import`. Each record is a separate write in a single session, so the writes are
 /// executed exactly once and in file order, even across leader changes.
 ///
 /// # Errors
@@ -156,28 +165,33 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
     let limits = client.connection().await?.limits;
     let mut raising = Raising { common, above: 0 };
     let mut cells = args.cells;
-    if args.stream {
+    let mut stored = Items::default();
+    let is_stream = args.stream;
+    if is_stream {
         // A doubt about the first line is settled only by the later ones.
         cells.no_header = !cells.header;
     } else {
-        let etcd_revision;
-        (input, etcd_revision) = validate(input, cells, limits).await?;
+        let (etcd_revision, items);
+        (input, etcd_revision, items) = validate(input, cells, limits).await?;
+        stored = items.stored(&client).await?;
+        items.require_free(&stored)?;
         raising.above(etcd_revision).await?;
     }
     let mut pass = Pass::new("importing", input.total, common.quiet || common.json());
     let mut incoming = Some(read_ahead::read(move |each| {
-        records(input.read()?, cells)?.within(limits).for_each(each)
+        records(input.read()?, cells)?.streaming(is_stream).within(limits).for_each(each)
     }));
     let mut waiting: VecDeque<(BufferedRecord, Pending)> = VecDeque::new();
     let mut wrong = None;
     while incoming.is_some() || !waiting.is_empty() {
         let more = incoming.as_mut().filter(|_| waiting.len() < args.outstanding.max(1));
         match next(more, waiting.front_mut()).await {
+            // Writing it again would count as an attempt, or end its delay.
+            Next::Received(Ok(held)) if stored.has(&held.record) => pass.imported(&held),
             Next::Received(Ok(held)) => {
                 raising.above(held.etcd_revision).await?;
-                let Record { key, value } = held.record.clone();
-                let put = Put { key, value, ..Put::default() };
-                waiting.push_back((held, client.submit(Op::Put(put), None)));
+                let pending = client.submit(write_of(&held), None);
+                waiting.push_back((held, pending));
             }
             // The records before the invalid one are still written.
             Next::Received(Err(failed)) => {
@@ -187,8 +201,10 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
             Next::End => incoming = None,
             Next::Answered(outcome) => {
                 let Some((held, _)) = waiting.pop_front() else { break };
-                outcome.map_err(|error| stopped(error.into(), &held.record, pass.done))?;
-                pass.finished(&held.record, held.read);
+                let reply = outcome.map_err(Failed::from);
+                let written = reply.and_then(|it| imported_items::check_reply(&held.record, &it));
+                written.map_err(|failed| stopped(failed, &held.record, pass.done))?;
+                pass.imported(&held);
             }
         }
     }
@@ -203,6 +219,20 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
         wrong.message, pass.done
     );
     Err(Failed { message, ..wrong })
+}
+
+fn write_of(BufferedRecord { record, notes, .. }: &BufferedRecord) -> Op {
+    if !is_item(&record.key) {
+        return put(record);
+    }
+    let writes = [record].into_iter().chain(notes).map(put).fold(Txn::new(), Txn::op);
+    imported_items::if_free(record, writes).into()
+}
+
+fn put(record: &Record) -> Op {
+    let put = Put { key: record.key.clone(), value: record.value.clone(), ..Put::default() };
+    let Some(left_ms) = record.expiry.left_ms() else { return Op::Put(put) };
+    Op::Expiring { write: Expiring::Put(put), ttl_ms: left_ms.max(LeaseOp::SHORTEST_MS) }
 }
 
 /// What happens next in an import.
@@ -289,16 +319,19 @@ impl Findings {
     }
 }
 
-/// Runs `quorate verify`: checks that the store holds the file's last value for each key.
+/// Runs `quorate verify`: checks that the store holds the file's last value for each key, that a key
+/// expires if its record does, and that each item is in its queue.
 ///
 /// # Errors
 /// Exit code 1 if a key is missing or differs.
 pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
-    let mut expected: BTreeMap<Bytes, (Bytes, u64)> = BTreeMap::new();
+    let mut expected: BTreeMap<Bytes, (Record, u64)> = BTreeMap::new();
+    let mut items = Items::default();
     records(Input::open(&args.file)?.read()?, args.cells)?.for_each(
         &mut |Found { record, .. }| {
-            let slot = expected.entry(record.key).or_default();
-            *slot = (record.value, slot.1 + 1);
+            items.add(&record.key, &record.value);
+            let times = expected.get(&record.key).map_or(0, |(_, times)| *times);
+            expected.insert(record.key.clone(), (record, times + 1));
             Ok(())
         },
     )?;
@@ -308,13 +341,20 @@ pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
     let mut pass = Pass::new("verifying", Some(total), common.quiet || common.json());
     let mut findings = Findings { json: common.json(), ..Findings::default() };
     let mut waiting: VecDeque<(Record, u64, Pending)> = VecDeque::new();
-    let mut left = expected.into_iter();
+    let stored = items.stored(&client).await?;
+    let mut left = expected.into_values();
     loop {
         let next = if waiting.len() < args.outstanding.max(1) { left.next() } else { None };
         match (next, waiting.is_empty()) {
-            (Some((key, (value, times))), _) => {
-                let pending = ask(&client, &key);
-                waiting.push_back((Record { key, value }, times, pending));
+            (Some((item, _)), _) if is_item(&item.key) => {
+                if !stored.has(&item) {
+                    findings.report(|f| &mut f.missing, &item.key, "is not in its queue");
+                }
+                pass.finished(&item, pass.done + 1);
+            }
+            (Some((record, times)), _) => {
+                let pending = ask(&client, &record.key);
+                waiting.push_back((record, times, pending));
             }
             (None, true) => break,
             (None, false) => {
@@ -355,11 +395,18 @@ fn compare(record: &Record, times: Option<u64>, answer: &Success, findings: &mut
             "the node sent an unexpected reply",
         );
     };
+    let expires = record.expiry.left_ms().is_some();
     let Some(entry) = entry else {
-        return findings.report(|f| &mut f.missing, &record.key, "missing");
+        let what = if expires { "missing, or has expired since the import" } else { "missing" };
+        if !record.expiry.is_over() {
+            findings.report(|f| &mut f.missing, &record.key, what);
+        }
+        return;
     };
     if entry.value != record.value {
         findings.report(|f| &mut f.different, &record.key, "has another value");
+    } else if expires && entry.lease == 0 {
+        findings.report(|f| &mut f.different, &record.key, "does not expire");
     }
     if times.is_some_and(|times| entry.version != times) {
         let what = format!("was written {} times", entry.version);

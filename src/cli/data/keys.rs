@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Incremented, Swapped};
 use quorate_protocol::wire::client::{
-    Append, Consistency, Delete, Expect, Get, KeyValue, LeaseOp, Op, Put, Success,
+    Append, Consistency, Delete, Expect, Expiring, Get, KeyValue, LeaseOp, Op, Put, Success,
 };
 use quorate_tools::text::escape;
 use serde_json::{Value, json};
@@ -87,7 +87,7 @@ pub async fn put(common: &Common, args: &PutArgs) -> Result<(), Failed> {
     };
     let session = Session::open(common).await?;
     let written = match args.ttl {
-        Some(ttl_ms) => session.client.put_expiring(put, Duration::from_millis(ttl_ms)).await?,
+        Some(ttl_ms) => session.call(Op::Expiring { write: Expiring::Put(put), ttl_ms }).await?,
         None => session.call(Op::Put(put)).await?,
     };
     match written {

@@ -1,8 +1,10 @@
 //! The commands that read and write keys.
 
+pub mod expiry;
 pub mod export;
 pub mod history;
 pub mod import;
+mod imported_items;
 pub mod keys;
 mod level;
 pub(crate) mod pattern_hints;

@@ -19,6 +19,8 @@ const OVERHEAD_BYTES: usize = 256;
 pub(super) struct BufferedRecord {
     /// The record.
     pub(super) record: Record,
+    /// See [`Found::notes`].
+    pub(super) notes: Vec<Record>,
     /// The offset in the input just after this record.
     pub(super) read: u64,
     /// See [`Found::etcd_revision`].
@@ -40,10 +42,12 @@ pub(super) fn read(
     let room = Arc::new(Semaphore::new(MOST_BYTES));
     let runtime = Handle::current();
     let reading = move || {
-        let ended = for_each(&mut |Found { record, read, etcd_revision }| {
-            let bytes = record.key.len() + record.value.len() + OVERHEAD_BYTES;
+        let ended = for_each(&mut |Found { record, notes, read, etcd_revision }| {
+            let size = |it: &Record| it.key.len() + it.value.len() + OVERHEAD_BYTES;
+            let bytes = size(&record) + notes.iter().map(size).sum::<usize>();
             let _room = take(&room, &runtime, bytes.min(MOST_BYTES));
-            let sent = sender.send(Ok(BufferedRecord { record, read, etcd_revision, _room }));
+            let sent =
+                sender.send(Ok(BufferedRecord { record, notes, read, etcd_revision, _room }));
             sent.map_err(|_| Failed::silent(exit::INTERNAL))
         });
         if let Err(failed) = ended {

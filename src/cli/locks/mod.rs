@@ -1,5 +1,6 @@
-//! The commands for locks, elections and leases.
+//! The commands for locks, elections, queues and leases.
 
 mod holders;
 pub mod lease;
 pub mod lock;
+pub mod queue;

@@ -20,3 +20,4 @@ pub mod suggestions;
 pub(crate) mod this_machine;
 pub mod tls_and_token;
 pub(crate) mod token_file;
+pub(crate) mod wall_clock;

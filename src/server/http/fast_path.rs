@@ -42,7 +42,7 @@ impl FastPath {
             }
             Method::DELETE => Ok(self.call("delete", request, writes::delete_key)),
             Method::GET if !is_conditional(request.head()) => {
-                Ok(self.call("get", request, keys::get_key))
+                Ok(self.call(keys::get_name(request.head()), request, keys::get_key))
             }
             _ => Err(request),
         }

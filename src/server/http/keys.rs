@@ -1,6 +1,6 @@
 //! Reads over HTTP: a key, and pages of keys.
 
-use actix_http::Payload;
+use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{CONTENT_TYPE, ETAG};
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_actors::gateway::answer::{Body, Form};
@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::body::no_body;
 use super::etags::entry_tag;
+use super::expiry::ttl_of_key;
 use super::pages;
 use super::params::{Params, bad_request};
 use super::send_in_pieces::in_pieces;
@@ -30,10 +31,18 @@ pub(super) async fn get(
 ) -> HttpResponse {
     let head = Head::of(&request);
     let answer = get_key(&head, &web, body.into_inner());
-    respond(web.gateway.metrics.measure("get", answer).await)
+    respond(web.gateway.metrics.measure(get_name(request.head()), answer).await)
+}
+
+/// The name of a GET's operation in the metrics.
+pub(super) fn get_name(request: &RequestHead) -> &'static str {
+    if Params::has(request, "op", "ttl") { "ttl" } else { "get" }
 }
 
 pub(super) async fn get_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
+    if get_name(request) == "ttl" {
+        return Box::pin(ttl_of_key(request, web, body)).await;
+    }
     let client = web.client(request).await?;
     no_body(body).await?;
     let key = web.key(request, ": /v1/kv without a trailing slash lists keys")?;

@@ -12,10 +12,11 @@ use quorate_actors::budget::Kind;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::monitoring::metrics::Format;
 use quorate_actors::node_status::NodeStatus;
-use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Status};
+use quorate_protocol::wire::client::rights::Need;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Role, Status};
 
 use super::body::nothing;
-use super::{Head, Web, metrics_formats, respond};
+use super::{Head, Web, metrics_formats, queue_metrics, respond};
 use crate::accept::Connections;
 use crate::etcd::Api;
 
@@ -35,18 +36,25 @@ pub(super) async fn serve(
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
         let without_store = web.status_without_store(&Head::of(&request));
+        let mut rights = None;
         if !is_open && without_store.is_none() {
-            web.scraper(&Head::of(&request)).await?.may(&Op::Status).await?;
+            let scraper = web.scraper(&Head::of(&request)).await?;
+            scraper.may(&Op::Status).await?;
+            rights = Some(scraper.caller()?.rights()?.clone());
         }
+        let may_name = |queue: &str| {
+            rights.as_ref().is_some_and(|it| it.meets(&Need::Queue(Role::Reader, queue.into())))
+        };
         let status = without_store.unwrap_or_else(|| web.gateway.figures());
         let format = metrics_formats::negotiated(&request);
-        let text = text(&web.gateway, &web.node_status, &status, &web.connections, &api, format);
+        let text =
+            text(&web.gateway, &web.node_status, &status, &web.connections, &api, format, may_name);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, format.content_type())).body(text))
     };
     respond(answer.await)
 }
 
-/// All metrics.
+/// All metrics. `may_name` says whether the reader may learn a queue's name.
 pub(crate) fn text(
     gateway: &Gateway,
     node_status: &NodeStatus,
@@ -54,10 +62,12 @@ pub(crate) fn text(
     connections: &Connections,
     api: &Api,
     format: Format,
+    may_name: impl Fn(&str) -> bool,
 ) -> String {
     let Gateway { metrics, state, settings, .. } = gateway;
     let mut registry = Registry::default();
     register_limits(&mut registry, gateway, connections);
+    gateway.with_queues(|queues| queue_metrics::register(&mut registry, queues, may_name));
     if let Some(verifier) = &settings.jwt {
         verifier.register_metrics(&mut registry);
     }

@@ -22,6 +22,7 @@ mod body;
 mod conditional_writes;
 mod etags;
 pub(crate) mod events;
+mod expiry;
 mod fast_path;
 pub(crate) mod force_move_member;
 pub(crate) mod idempotency;
@@ -34,6 +35,9 @@ mod own_lease;
 mod pages;
 mod params;
 mod probes;
+mod queue_bodies;
+mod queue_metrics;
+mod queues;
 mod quotas;
 mod report;
 mod responses;
@@ -105,8 +109,10 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let no_path = web::to(move || responses::no_path(keys, page));
     let scope = scope.service(force_move_member::route()).default_service(no_path);
     if !keys {
-        return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(responses::no_keys));
+        let paths = ["/v1/kv", "/v1/kv/{key:.*}", "/v1/queues", "/v1/queues/{name:.*}"];
+        return scope.service(web::resource(paths).to(responses::no_keys));
     }
+    let scope = queues::routes().into_iter().fold(scope, Scope::service);
     let key = at("/v1/kv/{key:.*}", "GET, HEAD, PUT, POST, DELETE, OPTIONS").get(keys::get);
     let key = key.put(writes::put).post(writes::post).delete(writes::delete);
     scope.service(at("/v1/kv", READ).get(keys::list)).service(key)

@@ -33,7 +33,7 @@ fn row(position: usize, entry: &KeyValue, out: &mut Body) {
 }
 
 /// Writes the field `NAME` if the bytes are UTF-8, and then `NAME_base64`.
-fn text_or_base64(name: &str, bytes: &Bytes, out: &mut Body) {
+pub(super) fn text_or_base64(name: &str, bytes: &Bytes, out: &mut Body) {
     let text = std::str::from_utf8(bytes).is_ok().then_some(("", Form::JsonText));
     for (suffix, form) in text.into_iter().chain([("_base64", Form::Base64)]) {
         let _ = write!(out.encoded, r#","{name}{suffix}":""#);

@@ -42,6 +42,11 @@ impl Params {
         pairs(request).any(|pair| means(pair.0, name) && means(pair.1, value))
     }
 
+    /// Whether the query has this parameter, whatever else it has.
+    pub(super) fn names(request: &RequestHead, name: &str) -> bool {
+        pairs(request).any(|pair| form_decode(pair.0).is_ok_and(|it| it == name.as_bytes()))
+    }
+
     pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
         let found = self.0.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| Bytes::copy_from_slice(value))
@@ -51,6 +56,21 @@ impl Params {
     /// has.
     pub(super) fn text(&self, name: &str) -> Option<String> {
         self.bytes(name).map(|value| String::from_utf8_lossy(&value).into_owned())
+    }
+
+    /// The parameter as a name, which must not be changed by replacing bytes.
+    pub(super) fn utf8(&self, name: &str) -> Result<Option<String>, Failure> {
+        let text = self.bytes(name).map(|value| String::from_utf8(value.into())).transpose();
+        text.map_err(|_| bad_request(format!("`{name}` must be UTF-8")))
+    }
+
+    pub(super) fn truth(&self, name: &str) -> Result<Option<bool>, Failure> {
+        let truth = self.text(name).map(|text| text.parse()).transpose();
+        truth.map_err(|_| bad_request(format!("`{name}` must be true or false")))
+    }
+
+    pub(super) fn required(&self, name: &str) -> Result<u64, Failure> {
+        self.number(name)?.ok_or_else(|| bad_request(format!("this request needs `{name}`")))
     }
 
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {

@@ -1,5 +1,5 @@
 //! Writes over HTTP: put, append, delete, and what they share with increments. Each may have a
-//! condition, and a write with `ttl_ms` gets its own lease.
+//! condition.
 
 use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{
@@ -9,8 +9,10 @@ use actix_web::http::header::{
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use quorate_actors::gateway::{Client, WriteId};
-use quorate_core::gateway::{Way, is_lack_of_space_or_level};
-use quorate_protocol::wire::client::{Append, Delete, ErrorCode, Failure, Op, Put, Success};
+use quorate_core::gateway::Way;
+use quorate_protocol::wire::client::{
+    Append, Delete, ErrorCode, Expiring, Failure, Op, Put, Success,
+};
 use quorate_state::kv::WriteOp;
 use serde::Serialize;
 use serde_json::json;
@@ -18,9 +20,9 @@ use serde_json::json;
 use super::body::no_body;
 use super::conditional_writes::{Guarded, Revisions, unwrap};
 use super::etags::{Conditions, entry_tag};
+use super::expiry::touch_key;
 use super::idempotency::write_id;
 use super::increments::increment_key;
-use super::own_lease::{give_up, grant, lease_for};
 use super::params::{Params, acked, bad_request, idempotency};
 use super::{Answer, Head, Web, respond};
 
@@ -65,8 +67,8 @@ pub(super) async fn put_key(request: &Head<'_>, web: &Web, body: Payload) -> Ans
     let put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
     let outcome = match ttl_ms {
         Some(ttl_ms) => {
-            let put = |lease| Op::Put(Put { lease, ..put.clone() });
-            Box::pin(web.write_expiring(&client, request, &params, &key, ttl_ms, put)).await?
+            let put = (Expiring::Put(put), ttl_ms);
+            Box::pin(web.write_expiring(&client, request, &params, &key, put)).await?
         }
         None => web.write(&client, request, &params, &key, Op::Put(put)).await?,
     };
@@ -96,22 +98,21 @@ pub(super) async fn post(
 
 /// The name of a POST's operation in the metrics.
 pub(super) fn post_name(request: &RequestHead) -> &'static str {
-    if is_increment(request) { "increment" } else { "append" }
-}
-
-fn is_increment(request: &RequestHead) -> bool {
-    Params::has(request, "op", "increment")
+    let named = ["increment", "touch"].into_iter().find(|op| Params::has(request, "op", op));
+    named.unwrap_or("append")
 }
 
 pub(super) async fn post_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
-    if is_increment(request) {
-        return Box::pin(increment_key(request, web, body)).await;
+    match post_name(request) {
+        "increment" => return Box::pin(increment_key(request, web, body)).await,
+        "touch" => return Box::pin(touch_key(request, web, body)).await,
+        _ => {}
     }
     let client = web.client(request).await?;
     let value = web.body(&client, body).await?;
     let params = Params::of(request, &["op", IF_MOD_REVISION])?;
     if params.text("op").as_deref() != Some("append") {
-        return Err(bad_request("POST needs ?op=append or ?op=increment; use PUT to set a key"));
+        return Err(bad_request("POST needs ?op=append, increment or touch; use PUT to set a key"));
     }
     if let Some(refused) = encoded(request) {
         return Ok(refused);
@@ -168,7 +169,7 @@ pub(super) fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
 
 /// Refuses a `Content-Encoding`. The value would be stored encoded and later served as if it were
 /// plain (RFC 9110 §12.5.3, §15.5.16).
-fn encoded(request: &RequestHead) -> Option<HttpResponse> {
+pub(super) fn encoded(request: &RequestHead) -> Option<HttpResponse> {
     let mut encodings = request.headers().get_all(CONTENT_ENCODING);
     let coding = encodings.find(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"identity"))?;
     let text = format!("`Content-Encoding` {coding:?} is not understood: send the value as it is");
@@ -179,7 +180,7 @@ fn encoded(request: &RequestHead) -> Option<HttpResponse> {
     )
 }
 
-fn as_write(op: &Op) -> Result<WriteOp, Failure> {
+pub(super) fn as_write(op: &Op) -> Result<WriteOp, Failure> {
     WriteOp::from_op(op).ok_or_else(|| Failure::new(ErrorCode::Internal, "not a write"))
 }
 
@@ -197,34 +198,8 @@ impl Web {
         client.write(op, id).await.map(unwrap)
     }
 
-    /// Executes the write that `attach` makes for a lease of its own. A retry gets its first reply
-    /// even if no lease can be granted now.
-    pub(super) async fn write_expiring(
-        &self,
-        client: &Client,
-        request: &RequestHead,
-        params: &Params,
-        key: &Bytes,
-        ttl_ms: u64,
-        attach: impl Fn(u64) -> Op,
-    ) -> Result<Guarded, Failure> {
-        match grant(client, request, &as_write(&attach(u64::MAX))?, ttl_ms).await {
-            Ok(lease) => {
-                let outcome = self.write(client, request, params, key, attach(lease)).await;
-                give_up(client, lease, outcome.as_ref().err()).await;
-                outcome
-            }
-            Err(refusal) if is_lack_of_space_or_level(&refusal) => {
-                let lease = lease_for(idempotency(request.headers())?, ttl_ms);
-                let (op, id) = self.guarded(client, request, params, key, attach(lease)).await?;
-                client.first_reply(op, id, refusal).await.map(unwrap)
-            }
-            Err(failure) => Err(failure),
-        }
-    }
-
     /// Wraps the write in the request's conditions, and returns it with its id.
-    async fn guarded(
+    pub(super) async fn guarded(
         &self,
         client: &Client,
         request: &RequestHead,

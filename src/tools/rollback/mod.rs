@@ -212,7 +212,7 @@ impl<'a> Rollback<'a> {
             writer.add(&Change::back_to(entry))
         };
         if let EarlierState::Backup(source) = state {
-            let add_selected = |it: KeyValue| {
+            let add_selected = |it: KeyValue, _| {
                 if head.wanted.has(&it.key) { add(it) } else { Ok(()) }
             };
             let saved = each_entry(self.frontend, source, b"", add_selected)?;

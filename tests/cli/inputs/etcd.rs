@@ -7,27 +7,14 @@ use super::Shell;
 const EXPORT: &str = include_str!("etcdctl.json");
 
 #[test]
-fn a_lock_can_be_left_out_instead_of_being_held_forever() {
+fn a_lock_is_left_out_instead_of_being_held_forever() {
     let shell = Shell::new();
     shell.write("file", EXPORT);
-    assert!(shell.ok("quorate import --skip-leased file").contains("imported 4 records"));
-    shell.ok("quorate verify --skip-leased file");
-    shell.refused("quorate verify file", "/service/leader: missing");
-    assert!(shell.ok("quorate import file").contains("--skip-leased"));
-    assert_eq!(shell.ok("quorate get -o raw /service/leader"), "pg1");
-}
-
-#[test]
-fn an_export_warns_once_that_it_drops_leases_and_its_advice_works() {
-    let shell = Shell::new();
-    shell.ok("quorate put lasting 1");
-    assert!(!shell.ok("quorate export").contains("leases"));
-    shell.ok("quorate put a 1 --ttl 1h && quorate put b 1 --ttl 1h && quorate backup save saved");
-    for export in ["quorate export", "quorate export --from saved"] {
-        assert_eq!(shell.ok(export).matches("leases are not exported").count(), 1, "{export}");
+    for option in ["", "--skip-leased"] {
+        let said = shell.ok(&format!("quorate import {option} file"));
+        assert!(said.contains("imported 4 records") && said.contains("had a lease"), "{said}");
+        shell.ok(&format!("quorate verify {option} file; ! quorate get /service/leader"));
     }
-    shell.ok("quorate range --prefix '' -o jsonl >file && quorate del a && quorate del lasting");
-    shell.ok("quorate import --skip-leased file && quorate get lasting && ! quorate get a");
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod commands;
 mod etcd;
 mod hints;
 mod proxies;
+mod queues;
 mod secrets;
 
 /// A running node without TLS, and a folder to run commands in.

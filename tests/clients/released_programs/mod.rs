@@ -386,7 +386,8 @@ async fn elections_and_queues() {
     assert_eq!(election.leader().await.unwrap().unwrap().value, "second");
     let _: &dyn Stream<Item = Option<Contender>> = &leaders;
     assert_eq!(election.candidates().await.unwrap().len(), 1);
-    let queue: Queue = client.queue("mail").ttl(SOON);
+    // The changelog's upgrade step for a program that wants an item back at once.
+    let queue: Queue = client.queue("mail").ttl(SOON).retry_delay(Duration::ZERO);
     assert!(queue.put("1").await.unwrap() < queue.put("2").await.unwrap());
     let taken: Taken = queue.take().await.unwrap();
     assert!(taken.value() == "1" && !taken.held().is_lost());
@@ -477,7 +478,7 @@ async fn work_that_can_fail_under_leases_and_locks() {
     let election = client.election("primary");
     let failed = election.run_fallible("me", async |_| Ok(client.increment("claim", 1).await?));
     assert!(matches!(failed.await, Err(LockError::Client(_))));
-    let queue = client.queue("mail");
+    let queue = client.queue("mail").retry_delay(Duration::ZERO);
     queue.put("1").await.unwrap();
     let taken = queue.take().await.unwrap();
     assert!(!taken.acknowledge_if(Txn::new().if_absent("a")).await.unwrap().succeeded);
@@ -590,7 +591,7 @@ async fn transactions_and_leases_take_owned_arguments() {
 async fn queues_and_elections_take_owned_arguments() {
     let cluster = cluster();
     let client = cluster.client().await;
-    let queue = client.queue("jobs").ttl(SOON);
+    let queue = client.queue("jobs").ttl(SOON).retry_delay(Duration::ZERO);
     queue.put(String::from("1")).await.unwrap();
     queue.put(vec![b'2']).await.unwrap();
     let third = queue.put_if(Bytes::from("3"), Txn::new().if_absent("stop")).await.unwrap();

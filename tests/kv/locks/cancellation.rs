@@ -108,7 +108,7 @@ impl Recipe {
     fn word(self) -> &'static str {
         match self {
             Recipe::Lock | Recipe::Election => "contender",
-            Recipe::Queue => "/taker",
+            Recipe::Queue => "queue_take",
         }
     }
 

@@ -369,7 +369,7 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
     const COUNT: i64 = 30;
     let mut cluster = cluster(3);
     let client = cluster.client().await;
-    let queue = client.queue("jobs").ttl(MEDIUM);
+    let queue = client.queue("jobs").ttl(MEDIUM).retry_delay(Duration::ZERO);
     for number in 0..COUNT {
         queue.put(number.to_string()).await.unwrap();
     }

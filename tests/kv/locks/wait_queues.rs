@@ -91,7 +91,7 @@ async fn a_future_that_is_dropped_at_any_step_leaves_nothing() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     let lock = client.lock("job").ttl(LONG);
-    let queue = client.queue("mail").ttl(LONG);
+    let queue = client.queue("mail").ttl(LONG).retry_delay(Duration::ZERO);
     queue.put("x").await.unwrap();
     for steps in 1..6 {
         let mut both = Box::pin(futures_util::future::join(lock.acquire(), queue.take()));

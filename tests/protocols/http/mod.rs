@@ -18,6 +18,7 @@ mod fast_path;
 mod increments;
 mod monitoring;
 mod other_software;
+mod queues;
 mod raw_client;
 mod routes;
 mod trickles;

@@ -173,3 +173,31 @@ async fn an_embedded_node_for_tests_can_require_tokens() {
     assert_eq!(code(node.client_builder().connect().await), ErrorCode::Unauthenticated);
     node.client_builder().token(admin).start().unwrap().put("a", "1").await.unwrap();
 }
+
+#[tokio::test]
+async fn http_and_the_metrics_show_a_queue_only_to_a_token_that_covers_it() {
+    let guarded = Guarded::start(1, "").await;
+    for queue in ["mail", "payroll", "payroll/dead"] {
+        guarded.run_as("root", &format!("queue put {queue} x")).success();
+    }
+    let mailer = guarded.issue("mailer", "--role writer --queue mail");
+    let reader = guarded.issue("reader", "--role reader --prefix queue/mail/");
+    for (request, secret, status) in [
+        ("POST /v1/queues/mail?op=put", &mailer, 200),
+        ("POST /v1/queues/mail?op=take&wait_ms=30000", &mailer, 200),
+        ("GET /v1/queues/mail?op=items", &reader, 200),
+        ("POST /v1/queues/mail?op=take&wait_ms=30000", &reader, 403),
+        ("POST /v1/queues/payroll?op=take&wait_ms=30000", &mailer, 403),
+        ("POST /v1/queues/payroll?op=extend&number=1&fence=1", &mailer, 403),
+        ("GET /v1/queues/payroll", &mailer, 403),
+        ("GET /v1/queues", &mailer, 403),
+        ("GET /v1/kv/secret?op=ttl", &mailer, 403),
+        ("POST /v1/kv/secret?op=touch", &mailer, 403),
+    ] {
+        assert_eq!(guarded.http(1, request, Some(secret)).await.0, status, "{request}");
+    }
+    let (_, metrics) = guarded.http(1, "GET /metrics", Some(&reader)).await;
+    assert!(metrics.contains(r#"quorate_queue_items{queue="mail",state="ready"}"#), "{metrics}");
+    assert!(metrics.contains(r#"quorate_queue_dead_items{queue=""} 1"#), "{metrics}");
+    assert!(!metrics.contains("payroll"), "{metrics}");
+}

@@ -131,10 +131,10 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
     press(&mut browser, "As a list").await;
     until_rows(&mut browser, &["app/a", "queue/jobs/1"]).await;
     let file = download(&mut browser, &cluster, "Export all").await;
-    assert_eq!(
-        std::fs::read_to_string(file).unwrap(),
-        run("export app/") + "\n" + &run("export queue/jobs") + "\n"
-    );
+    let saved = std::fs::read_to_string(file).unwrap();
+    let printed = run("export app/") + "\n" + &run("export queue/jobs");
+    assert_eq!(crate::cli::timeless(&saved), crate::cli::timeless(&printed));
+    assert_eq!(saved.matches("expires_ms").count(), 1, "{saved}");
     browser.click("#signed").await;
     browser.click("#forget").await;
     browser.until("document.getElementById('signed').textContent === 'Enter a token'").await;

@@ -10,46 +10,32 @@ use std::os::fd::AsFd;
 
 use serde_json::{Map, Value};
 
-use crate::cli::args::Common;
-use crate::cli::shared::output::{Failed, insert_bytes, print_line, unread_is_fine, warn};
+use crate::cli::shared::output::{Failed, insert_bytes, print_line, unread_is_fine};
+use crate::cli::shared::records::Expiry;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The lines have no field for a lease, and programs compare them with earlier exports.
-const LEASES_ARE_LOST: &str = "leases are not exported: after an import such keys never expire. \
-    From a running cluster, `quorate range --prefix PREFIX -o jsonl` marks them for \
-    `import --skip-leased`";
-
 /// The output of an export.
-pub(super) struct Lines<'a> {
-    common: &'a Common,
+pub(super) struct Lines {
     /// Standard output without its own buffer, which writes whole lines. `None` for a terminal.
     file: Option<File>,
     buffer: String,
     has_record: bool,
-    has_warned: bool,
 }
 
-impl<'a> Lines<'a> {
-    pub(super) fn new(common: &'a Common) -> Result<Self, Failed> {
+impl Lines {
+    pub(super) fn new() -> Result<Self, Failed> {
         let out = io::stdout().as_fd().try_clone_to_owned();
         let out = out.map_err(|error| Failed::file("standard output", &error))?;
         let file = Some(File::from(out)).filter(|file| !file.is_terminal());
-        Ok(Self { common, file, buffer: String::new(), has_record: false, has_warned: false })
+        Ok(Self { file, buffer: String::new(), has_record: false })
     }
 
-    pub(super) fn print(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-        is_leased: bool,
-    ) -> Result<(), Failed> {
-        if is_leased && !self.common.quiet && !std::mem::replace(&mut self.has_warned, true) {
-            warn(self.common.json(), LEASES_ARE_LOST);
-        }
+    pub(super) fn print(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> Result<(), Failed> {
         let mut record = Map::new();
         insert_bytes(&mut record, "key", key);
         insert_bytes(&mut record, "value", value);
+        expiry.write(&mut record);
         let line = Value::from(record).to_string();
         if self.file.is_none() {
             return print_line(line);

@@ -9,6 +9,7 @@ use quorate_tools::text::escape;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format, TxnArgs};
+use crate::cli::locks::queue::item_json;
 use crate::cli::shared::connect::short_lived;
 use crate::cli::shared::output::{Failed, entry_json, exit, print_bytes, print_line, print_table};
 use crate::cli::shared::records::without_at;
@@ -112,6 +113,8 @@ fn print_result(result: &Success, is_alone: bool) -> Result<(), Failed> {
         }
         Success::Append { length, .. } => print_line(length),
         Success::Increment { number, .. } => print_line(number),
+        Success::Queue { item: Some(item), .. } => print_line(item.number),
+        Success::Queue { item: None, .. } => print_line(""),
         Success::Transaction { results, .. } => print_results(results, is_alone),
         _ => print_line("OK"),
     }
@@ -141,6 +144,7 @@ fn result_json(result: &Success) -> Value {
         }
         Success::Append { length, .. } => json!({"length": length}),
         Success::Increment { number, .. } => json!({"number": number}),
+        Success::Queue { item, .. } => json!({"item": item.as_deref().map(item_json)}),
         Success::Transaction { succeeded, results, .. } => {
             let results: Vec<Value> = results.iter().map(result_json).collect();
             json!({"succeeded": succeeded, "results": results})

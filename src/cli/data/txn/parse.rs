@@ -2,6 +2,7 @@
 //! `etcdctl txn`.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_client::{KeyRange, Relation, Target, Transaction, Txn};
 use quorate_protocol::wire::client::{Decoded, Limits, Op, Requests};
 use quorate_protocol::wire::pack;
+use quorate_tools::text::milliseconds;
 use serde_json::Value;
 
 use crate::cli::args::value_parsers::{granted_lease, lease_id};
@@ -122,7 +124,7 @@ const NO_SUCCESS: &str = "two empty lines begin the failure branch, which runs i
 
 /// The keywords of conditions and of operations, for "did you mean" hints.
 const TARGETS: [&str; 7] = ["value", "number", "bytes", "version", "create", "mod", "lease"];
-const OPERATIONS: [&str; 6] = ["put", "append", "get", "del", "incr", "nothing"];
+const OPERATIONS: [&str; 7] = ["put", "append", "get", "del", "incr", "enqueue", "nothing"];
 
 /// A word of a line. A quoted word is never an option.
 struct Word {
@@ -182,6 +184,7 @@ enum Flag {
     Prefix,
     All,
     Lease(u64),
+    Ttl(Duration),
 }
 
 /// Separates an operation's arguments from its option, which may stand anywhere among them.
@@ -194,13 +197,16 @@ fn arguments(words: &[Word]) -> Result<(Vec<&Word>, Option<Flag>), String> {
             plain.push(word);
             continue;
         }
-        let found = match (word.text(), word.text().strip_prefix("--lease=")) {
-            ("--prefix", _) => Flag::Prefix,
-            ("--all", _) => Flag::All,
-            ("--lease", _) => Flag::Lease(granted_lease(words.next().map_or("", Word::text))?),
-            (_, Some(id)) => Flag::Lease(granted_lease(id.trim_matches(['"', '\'']))?),
-            (other, None) => {
-                let hint = meant(other, &["--prefix", "--all", "--lease"]);
+        let (name, attached) = word.text().split_once('=').unzip();
+        let attached = attached.map(|value| value.trim_matches(['"', '\'']));
+        let mut value = || attached.unwrap_or_else(|| words.next().map_or("", Word::text));
+        let found = match name.unwrap_or(word.text()) {
+            "--prefix" if attached.is_none() => Flag::Prefix,
+            "--all" if attached.is_none() => Flag::All,
+            "--lease" => Flag::Lease(granted_lease(value())?),
+            "--ttl" => Flag::Ttl(Duration::from_millis(milliseconds(value())?)),
+            _ => {
+                let hint = meant(word.text(), &["--prefix", "--all", "--lease", "--ttl"]);
                 return Err(format!("unknown option (quote it if it is a key or a value){hint}"));
             }
         };
@@ -218,6 +224,9 @@ fn operation(txn: Txn, words: &[Word]) -> Result<Txn, String> {
     Ok(match (name.text(), &arguments[..], flag) {
         ("put", [key, value], None) => txn.put(&key.bytes, &value.bytes),
         ("put", [key, value], Some(Flag::Lease(id))) => txn.put_on(id, &key.bytes, &value.bytes),
+        ("put", [key, value], Some(Flag::Ttl(ttl))) => {
+            txn.put_with_ttl(&key.bytes, &value.bytes, ttl)
+        }
         ("append", [key, value], None) => txn.append(&key.bytes, &value.bytes),
         ("get", [key], None) => txn.get(&key.bytes),
         ("get", [key], Some(Flag::Prefix)) => txn.range(prefix(key)),
@@ -229,6 +238,11 @@ fn operation(txn: Txn, words: &[Word]) -> Result<Txn, String> {
         ("del", [], Some(Flag::All)) => txn.delete_everything(),
         ("incr", [key], None) => txn.increment(&key.bytes, 1),
         ("incr", [key, by], None) => txn.increment(&key.bytes, by.integer("an integer")?),
+        ("incr", [key], Some(Flag::Ttl(ttl))) => txn.increment_with_ttl(&key.bytes, 1, ttl),
+        ("incr", [key, by], Some(Flag::Ttl(ttl))) => {
+            txn.increment_with_ttl(&key.bytes, by.integer("an integer")?, ttl)
+        }
+        ("enqueue", [queue, value], None) => txn.enqueue(queue.text(), &value.bytes),
         ("nothing", [], None) => txn,
         (name, ..) => return Err(usage(name)),
     })
@@ -238,13 +252,14 @@ fn operation(txn: Txn, words: &[Word]) -> Result<Txn, String> {
 fn usage(name: &str) -> String {
     // Two keys are a range for etcdctl and a list for Redis, so they are neither here.
     let forms = match name {
-        "put" => "put KEY VALUE [--lease ID]",
+        "put" => "put KEY VALUE [--ttl TIME | --lease ID]",
         "append" => "append KEY VALUE",
         "get" => "get KEY or get --prefix KEY, on a line for each key; a range needs JSON",
         "del" => {
             "del KEY, del --prefix KEY or del --all, on a line for each key; a range needs JSON"
         }
-        "incr" => "incr KEY [BY]",
+        "incr" => "incr KEY [BY] [--ttl TIME]",
+        "enqueue" => "enqueue QUEUE VALUE",
         "nothing" => "nothing, alone on its line",
         _ => return format!("this is not an operation{}", meant(name, &OPERATIONS)),
     };
@@ -406,7 +421,16 @@ mod tests {
         assert_refused("\nput k --lease=1a", "put KEY VALUE");
         assert_refused("\nput k v --lease=", "write a lease");
         assert_refused("\nput k v --lease=0", "no lease has the number 0");
-        assert_refused("\nput k v --ttl=3600", "unknown option");
+        assert_refused("\nput k v --expire=3600", "unknown option");
+    }
+
+    #[test]
+    fn a_step_can_expire_or_add_to_a_queue() {
+        let hour = Duration::from_secs(3_600);
+        let all = Txn::new().put_with_ttl("k", "v", hour).increment_with_ttl("n", 2, hour);
+        assert_reads("\nput k v --ttl=1h\nincr n 2 --ttl 1h\nenqueue q x", all.enqueue("q", "x"));
+        assert_refused("\nput k v --ttl", "write a time");
+        assert_refused("\nappend k v --ttl 1h", "write append KEY VALUE");
     }
 
     #[test]

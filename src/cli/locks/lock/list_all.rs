@@ -11,6 +11,7 @@ use crate::cli::shared::connect::http::{HttpNodes, decode};
 use crate::cli::shared::output::{Failed, print_line, print_list, warn, warn_if_limited};
 use crate::cli::shared::report_pages::joined;
 use crate::cli::shared::stderr::say;
+use crate::cli::shared::wall_clock::span;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {
     let mut nodes = HttpNodes::new(common)?;
@@ -79,13 +80,4 @@ fn row(lock: &Value, place: &Value, state: &str) -> Result<[String; 8], Failed> 
 
 fn bytes(base64: &Value) -> Result<String, Failed> {
     Ok(escape(&decode(base64.as_str().unwrap_or_default())?))
-}
-
-fn span(ms: u64) -> String {
-    match ms / 1_000 {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} d", seconds / 86_400),
-    }
 }

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use quorate_client::http::because;
-use quorate_client::http::refusal::leaves_doubt;
+use quorate_client::http::refusal::{Refusal, leaves_doubt};
 use quorate_net::retry::Rounds;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -28,6 +28,8 @@ pub(crate) struct HttpNodes {
     method: Method,
     /// Whether an attempt of the current change may have been executed.
     is_in_doubt: bool,
+    /// Whether a node's 404 answers the current request, and is read as null.
+    may_be_missing: bool,
 }
 
 impl HttpNodes {
@@ -41,6 +43,7 @@ impl HttpNodes {
             timeout,
             method: Method::GET,
             is_in_doubt: false,
+            may_be_missing: false,
         })
     }
 
@@ -59,6 +62,14 @@ impl HttpNodes {
                 page => return page,
             }
         }
+    }
+
+    /// Like [`retry`](Self::retry), for something that may not exist.
+    pub(crate) fn find<T: DeserializeOwned>(&mut self, query: &str) -> Result<Option<T>, Failed> {
+        self.may_be_missing = true;
+        let answer = self.retry(query);
+        self.may_be_missing = false;
+        answer
     }
 
     /// Like [`retry`](Self::retry), for a change that does no harm if it is made twice.
@@ -114,6 +125,10 @@ impl HttpNodes {
             status if status.is_success() => Ok(answer),
             status => Err(ureq::Error::StatusCode(status.as_u16())),
         });
+        let refusal = answer.as_ref().err().and_then(Refusal::of);
+        if self.may_be_missing && refusal.is_some_and(|refusal| refusal.status == 404) {
+            return Ok(Ok(b"null".to_vec()));
+        }
         self.is_in_doubt |= answer.as_ref().err().is_none_or(leaves_doubt);
         Ok(answer.and_then(|mut it| it.body_mut().with_config().limit(1 << 30).read_to_vec()))
     }

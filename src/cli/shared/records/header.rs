@@ -4,8 +4,8 @@
 //! A first row of nothing but words may name the columns, in any language, so an option must say
 //! whether it does. It certainly does if one of the words is `key` or `value`.
 
-use super::Record;
 use super::tsv::without_tab;
+use super::{Expiry, Record};
 
 /// The most rows that a title is expected to have.
 const TITLE_ROWS: u64 = 5;
@@ -45,7 +45,7 @@ impl Header {
 
     /// Checks a record that begins in this line.
     pub(super) fn check(&mut self, record: &Record, line: u64) -> Result<(), String> {
-        let Record { key, value } = record;
+        let Record { key, value, .. } = record;
         let is_first = self.rows == 0;
         let is_at_top =
             self.rows <= TITLE_ROWS && (self.may_have_skipped_title || !self.has_seen_value);
@@ -77,6 +77,12 @@ impl Header {
         let (line, text) = self.doubt.filter(|_| self.rows > 1)?;
         Some((line, format!("{text}. {IF_RECORD}")))
     }
+}
+
+/// The name of a header's third and last column, if that says when the keys expire.
+pub(super) fn expiry_column(row: &[u8]) -> Option<&'static str> {
+    let [_, _, third] = <[String; 3]>::try_from(names(row)).ok()?;
+    Expiry::FIELDS.into_iter().find(|name| *name == third)
 }
 
 /// Why a header that `--header` has not skipped is refused.

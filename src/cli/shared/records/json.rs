@@ -6,11 +6,11 @@ use bytes::Bytes;
 use quorate_tools::json_stream::CUT_SHORT;
 use serde_json::{Map, Value};
 
-use super::{CR_ALONE, JsonFormat, Record};
+use super::{CR_ALONE, Expiry, JsonFormat, Record};
 use crate::cli::shared::suggestions::meant;
 
 /// The fields that hold a record's data.
-const FIELDS: [&str; 4] = ["key", "value", "key_base64", "value_base64"];
+const FIELDS: [&str; 6] = ["key", "value", "key_base64", "value_base64", "ttl_ms", "expires_ms"];
 /// Extra fields in the JSON output of `get`, `range` and `watch`, accepted so that it can be
 /// imported.
 const METADATA_FIELDS: [&str; 8] = [
@@ -52,37 +52,36 @@ const NO_RECORD: &str = "an object without \"key\" and \"value\". To import each
 
 pub(super) type Object = Map<String, Value>;
 
-/// An attribute that a key had in its original store, and that an import cannot keep.
-pub(super) enum Lost {
-    Nothing,
-    Lease,
-    Flags,
-}
-
 /// Parses a line that has one object.
 pub(super) fn object(line: &[u8]) -> Result<Object, String> {
     let text = std::str::from_utf8(line).map_err(|_| NOT_UTF8)?;
     serde_json::from_str(text).map_err(|error| syntax_error(text, &error))
 }
 
-/// Takes the key and the value from an object.
+/// Takes the key, the value and the expiry from an object.
 pub(super) fn record(object: &Object, format: JsonFormat) -> Result<Record, String> {
-    match format {
+    let (key, value) = match format {
         JsonFormat::Json => {
             check_fields(object)?;
-            Ok(Record { key: field(object, "key")?, value: field(object, "value")? })
+            (field(object, "key")?, field(object, "value")?)
         }
         JsonFormat::Consul => {
             // Consul's HTTP API has capitals, and its exports do not.
             let [key, value] =
                 if object.contains_key("Key") { ["Key", "Value"] } else { ["key", "value"] };
-            let key = Bytes::copy_from_slice(text(object, key)?.as_bytes());
-            Ok(Record { key, value: foreign_value(object, value)? })
+            (Bytes::copy_from_slice(text(object, key)?.as_bytes()), foreign_value(object, value)?)
         }
-        JsonFormat::Etcd => {
-            Ok(Record { key: decoded(object, "key")?, value: foreign_value(object, "value")? })
-        }
+        JsonFormat::Etcd => (decoded(object, "key")?, foreign_value(object, "value")?),
+    };
+    // Other unknown fields of etcd and Consul are ignored, but this key would last for ever.
+    let is_misnamed = |name: &&String| {
+        let is_time = ["ttl", "expire"].iter().any(|start| name.to_lowercase().starts_with(start));
+        is_time && !Expiry::FIELDS.contains(&name.as_str())
+    };
+    if let Some(name) = object.keys().find(is_misnamed) {
+        return Err(format!("a record has no \"{name}\": write \"ttl_ms\" or \"expires_ms\""));
     }
+    Ok(Record { key, value, expiry: Expiry::of_object(object)? })
 }
 
 /// Fails if an object is not a record, but the error of a call to etcd.
@@ -95,17 +94,18 @@ pub(super) fn check_for_error(object: &Object) -> Result<(), String> {
     }
 }
 
-/// What an import cannot keep of this record. A session of Consul holds a key as a lease does.
-pub(super) fn lost(object: &Object) -> Lost {
+/// A session of Consul holds a key as a lease does.
+pub(super) fn had_lease(object: &Object) -> bool {
+    has_any(object, &["lease", "Session", "session"])
+}
+
+pub(super) fn has_flags(object: &Object) -> bool {
+    has_any(object, &["flags", "Flags"])
+}
+
+fn has_any(object: &Object, names: &[&str]) -> bool {
     let is_set = |it: &Value| !it.is_null() && it != 0 && it != "0" && it != "";
-    let has_any = |names: &[&str]| names.iter().filter_map(|name| object.get(*name)).any(is_set);
-    if has_any(&["lease", "Session", "session"]) {
-        Lost::Lease
-    } else if has_any(&["flags", "Flags"]) {
-        Lost::Flags
-    } else {
-        Lost::Nothing
-    }
+    names.iter().filter_map(|name| object.get(*name)).any(is_set)
 }
 
 /// Decodes base64. Like Consul, it skips the line ends that the `base64` command writes.
@@ -140,7 +140,8 @@ fn foreign_value(object: &Object, name: &str) -> Result<Bytes, String> {
     }
     let is_known = |other: &str| {
         let lower = other.to_lowercase();
-        FOREIGN_FIELDS.contains(&lower.as_str()) && (lower != "value" || other == name)
+        let is_foreign = FOREIGN_FIELDS.contains(&lower.as_str());
+        is_foreign && (lower != "value" || other == name) || Expiry::FIELDS.contains(&other)
     };
     match object.keys().find(|other| !is_known(other)) {
         None => Ok(Bytes::new()),

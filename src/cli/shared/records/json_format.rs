@@ -73,7 +73,7 @@ impl FormatChoice {
     }
 
     /// Notes what a record looks like after it was read.
-    pub(super) fn note(&mut self, Record { key, value }: &Record) {
+    pub(super) fn note(&mut self, Record { key, value, .. }: &Record) {
         self.values += u64::from(!value.is_empty());
         if self.is_certain || self.named.is_some() {
             return;

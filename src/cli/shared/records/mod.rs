@@ -15,22 +15,26 @@ use quorate_tools::json_stream::{self, LONGEST_BYTES, Responses};
 
 use self::detect_format::Form;
 use self::header::Header;
-use self::json::Lost;
 use self::json_format::FormatChoice;
+use self::queue_items::{HeldItem, is_delay};
 use self::repeated_keys::RepeatedKeys;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
 
 mod detect_format;
+mod expiry;
 mod header;
 mod input;
 mod json;
 mod json_format;
+mod queue_items;
 mod repeated_keys;
 mod tsv;
 
+pub use expiry::Expiry;
 pub(crate) use input::{Input, Opened};
 pub use json_format::JsonFormat;
+pub(crate) use queue_items::is_item;
 pub use tsv::Cells;
 
 const CR_ALONE: &str = "the lines end with CR alone: run tr '\\r' '\\n' < FILE | quorate import";
@@ -42,12 +46,22 @@ pub struct Record {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
+    /// When the key expires.
+    pub expiry: Expiry,
+}
+
+impl Record {
+    fn lasting(key: Bytes, value: Bytes) -> Self {
+        Self { key, value, expiry: Expiry::default() }
+    }
 }
 
 /// A record, and what is known about the input up to it.
 pub struct Found {
     /// The record.
     pub record: Record,
+    /// If it is a queue's item, the keys with its attempts, its last error and its origin.
+    pub notes: Vec<Record>,
     /// How many bytes have been read.
     pub read: u64,
     /// The highest revision of etcd that the input has named so far; 0 for none.
@@ -79,8 +93,12 @@ pub struct Records<'a> {
     /// `None` if the user has said that every row is a record.
     header: Option<Header>,
     repeated: RepeatedKeys,
-    /// Whether to leave out keys that had a lease.
+    /// The name of a table's third column.
+    expiry_column: Option<&'static str>,
+    /// Whether to leave out all keys that expire.
     skip_leased: bool,
+    /// Whether each record is passed on before the next one is read.
+    is_stream: bool,
     /// Whether there was a record, even one that was left out.
     has_record: bool,
     /// Bytes read so far.
@@ -113,7 +131,9 @@ impl<'a> Records<'a> {
             skip_header: false,
             header: (cells != Cells::Plain).then(Header::default),
             repeated: RepeatedKeys::default(),
+            expiry_column: None,
             skip_leased: false,
+            is_stream: false,
             has_record: false,
             read: 0,
         })
@@ -141,7 +161,13 @@ impl<'a> Records<'a> {
         Self { skip_header: header, ..self }
     }
 
-    /// Skips keys that had a lease, if `skip_leased` is set.
+    /// Holds no record back, if `is_stream` is set.
+    #[must_use]
+    pub fn streaming(self, is_stream: bool) -> Self {
+        Self { is_stream, ..self }
+    }
+
+    /// Skips all keys that expire, if `skip_leased` is set.
     #[must_use]
     pub fn without_leased(self, skip_leased: bool) -> Self {
         Self { skip_leased, ..self }
@@ -165,10 +191,14 @@ impl<'a> Records<'a> {
     /// At the first record that is invalid, or that `each` fails for. At the end, if the input is
     /// empty, incomplete or ambiguous.
     pub fn for_each(mut self, each: Each<'_>) -> Result<u64, Failed> {
+        let is_stream = self.is_stream;
+        let mut held = HeldItem::default();
+        let mut pass = |found| if is_stream { each(found) } else { held.pass(found, each) };
         let responses = match self.form {
-            Form::Table | Form::Lines => self.read_lines(each).map(|()| Responses::default()),
-            Form::Objects => self.read_objects(each),
+            Form::Table | Form::Lines => self.read_lines(&mut pass).map(|()| Responses::default()),
+            Form::Objects => self.read_objects(&mut pass),
         }?;
+        held.flush(each)?;
         if let Some((line, what)) = self.header.as_ref().and_then(Header::doubt) {
             self.line = line;
             return Err(self.wrong(&what));
@@ -207,7 +237,7 @@ impl<'a> Records<'a> {
                 self.parse_row(line)?
             };
             if let Some(record) = record {
-                each(Found { record, read: self.read, etcd_revision: 0 })?;
+                each(Found { record, notes: Vec::new(), read: self.read, etcd_revision: 0 })?;
             }
         }
         Ok(())
@@ -220,7 +250,8 @@ impl<'a> Records<'a> {
             self.line = object.line;
             outcome = self.object(&object.fields, object.in_response).and_then(|record| {
                 let Some(record) = record else { return Ok(()) };
-                each(Found { record, read: object.read_bytes, etcd_revision: object.etcd_revision })
+                let (read, etcd_revision) = (object.read_bytes, object.etcd_revision);
+                each(Found { record, notes: Vec::new(), read, etcd_revision })
             });
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
@@ -245,13 +276,13 @@ impl<'a> Records<'a> {
     }
 
     /// Checks a record of any format. Returns `None` if it is left out.
-    fn admit(&mut self, record: Record) -> Result<Option<Record>, Failed> {
+    fn admit(&mut self, record: Record, had_lease: bool) -> Result<Option<Record>, Failed> {
         self.has_record = true;
-        if is_wait_queue_key(&record.key) {
-            self.remark(
-                "the keys of clients that hold or wait for locks, elections and queues are left \
-                 out: without their owners they would block other clients for ever",
-            );
+        if is_delay(&record) {
+            return self.admit_delay(record);
+        }
+        if let Some(which) = self.omission(&record, had_lease) {
+            self.remark(which);
             return Ok(None);
         }
         if let Some(what) = self.limits.and_then(|limits| limit_violation(&record, &limits)) {
@@ -263,6 +294,39 @@ impl<'a> Records<'a> {
             self.remark(&warning);
         }
         Ok(Some(record))
+    }
+
+    /// Why a record is left out, if it is.
+    fn omission(&self, record: &Record, had_lease: bool) -> Option<&'static str> {
+        if is_wait_queue_key(&record.key) {
+            return Some(
+                "the keys of clients that hold or wait for locks, elections and queues are left \
+                 out: without their owners they would only block other clients",
+            );
+        }
+        match record.expiry.left_ms() {
+            None if had_lease => Some(
+                "keys that had a lease are left out, because the file does not say when they \
+                 expire. To import them, give them a field `ttl_ms`",
+            ),
+            Some(_) if self.skip_leased => Some("keys that expire are left out"),
+            Some(0) => Some("keys that have expired are left out"),
+            Some(_) | None => None,
+        }
+    }
+
+    /// Refuses a delay that cannot be kept, because its item would run early.
+    fn admit_delay(&self, delay: Record) -> Result<Option<Record>, Failed> {
+        let remedy = match delay.expiry.left_ms() {
+            None => "the file does not say for how long: export it again with this version",
+            Some(_) if self.is_stream => "--stream has written the item already: leave that out",
+            Some(0) => return Ok(None),
+            Some(_) => return Ok(Some(delay)),
+        };
+        Err(self.wrong(&format!(
+            "this key delays an item of a queue, but {remedy}, or remove this record to make the \
+             item ready at once"
+        )))
     }
 
     fn parse_object(&mut self, line: &[u8]) -> Result<Option<Record>, Failed> {
@@ -285,22 +349,12 @@ impl<'a> Records<'a> {
         let record = format.and_then(|format| json::record(object, format));
         let record = record.map_err(|what| self.wrong(&what))?;
         self.format.note(&record);
-        match json::lost(object) {
-            Lost::Lease if self.skip_leased => {
-                self.has_record = true;
-                self.remark("keys that had a lease are left out");
-                return Ok(None);
-            }
-            Lost::Lease => self.remark(
-                "leases are not imported: such keys never expire, so a lock among them stays \
-                 held. --skip-leased leaves them out",
-            ),
-            Lost::Flags => self.remark(
+        if json::has_flags(object) {
+            self.remark(
                 "this key has Consul flags. Such flags are not imported: Quorate has no field for them",
-            ),
-            Lost::Nothing => {}
+            );
         }
-        self.admit(record)
+        self.admit(record, json::had_lease(object))
     }
 
     /// Reads the next line without its newline. Returns `None` at the end of the input.
@@ -352,6 +406,7 @@ impl<'a> Records<'a> {
             // A stray quote must not make records a part of the header.
             tsv::record(&row, self.cells, &mut self.csv).map_err(|what| self.wrong(&what))?;
         }
+        self.expiry_column = header::expiry_column(&row);
         let checked = self.header.as_mut().unwrap_or(&mut Header::default()).skip(&row);
         checked.map_err(|what| self.wrong(&what))
     }
@@ -359,13 +414,14 @@ impl<'a> Records<'a> {
     /// Parses the record that begins with this line.
     fn parse_row(&mut self, line: Vec<u8>) -> Result<Option<Record>, Failed> {
         let row = self.row(line)?;
-        let record = tsv::record(&row, self.cells, &mut self.csv).and_then(|record| {
+        let record = tsv::split_expiry(&row, self.expiry_column).and_then(|(row, expiry)| {
+            let record = tsv::record(row, self.cells, &mut self.csv)?;
             self.header.iter_mut().try_for_each(|header| header.check(&record, self.line))?;
-            tsv::check(&row, &record, self.cells)?;
-            Ok(record)
+            tsv::check(row, &record, self.cells)?;
+            Ok(Record { expiry, ..record })
         });
         let record = record.map_err(|what| self.wrong(&what))?;
-        self.admit(record)
+        self.admit(record, false)
     }
 }
 

@@ -98,7 +98,7 @@ fn a_file_of_two_formats_is_refused() {
 fn a_key_that_a_session_of_consul_holds_counts_as_leased() {
     let held = r#"{"Key":"lock","Flags":42,"Value":null,"Session":"adf4238a"}"#;
     let text = format!(r#"[{held},{{"Key":"a","Flags":0,"Value":"MQ==","Session":""}}]"#);
-    assert_eq!(all_of(opened(&text).without_leased(true)), pairs(&[("a", "1")]));
+    assert_eq!(read(&text), pairs(&[("a", "1")]));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn a_wrong_record_is_named_by_its_line() {
 fn own_lines_with_a_lease_are_text_and_those_of_etcd_are_base64() {
     let sorted = |key: &str, lease: u64| {
         format!(
-            r#"{{"create_revision":2,"key":"{key}","lease":{lease},"mod_revision":2,"value":"MQ==","version":1}}"#
+            r#"{{"create_revision":2,"key":"{key}","lease":{lease},"ttl_ms":5000,"mod_revision":2,"value":"MQ==","version":1}}"#
         )
     };
     assert_eq!(read(&sorted("jobs", 7)), pairs(&[("jobs", "MQ==")]));
@@ -242,9 +242,75 @@ fn own_lines_with_a_lease_are_text_and_those_of_etcd_are_base64() {
     for lease in ["7.0", "\"7\""] {
         assert_eq!(read(&sorted("jobs", 7).replace('7', lease)), pairs(&[("jobs", "MQ==")]));
     }
-    let chosen_lease = r#"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ==","lease":7}"#;
-    let lasting = chosen_lease.replace(r#","lease":7"#, "");
+    let chosen_lease = r#"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ==","lease":7,"ttl_ms":5000}"#;
+    let lasting = chosen_lease.replace(r#","lease":7,"ttl_ms":5000"#, "");
     assert_eq!(read(&format!(r#"{{"kvs":[{chosen_lease}]}}"#)), pairs(&[("a", "1")]));
     assert_eq!(read(&format!("{lasting}\n{chosen_lease}")), pairs(&[("a", "1"), ("a", "1")]));
     assert!(read(&format!("{chosen_lease}\n{lasting}")).unwrap_err().contains("--format etcd"));
+}
+
+/// Each record's key, with its time to live in whole minutes.
+fn times(records: Records<'_>) -> Result<Vec<String>, String> {
+    let mut all = Vec::new();
+    let ended = records.silent().for_each(&mut |Found { record, .. }| {
+        let minutes = record.expiry.left_ms().map(|ms| ms.div_ceil(60_000));
+        all.push(format!("{} {}", record.key.escape_ascii(), minutes.unwrap_or(0)));
+        Ok(())
+    });
+    ended.map(|_| all).map_err(|failed| failed.message)
+}
+
+#[test]
+fn each_format_with_fields_can_say_when_a_key_expires() {
+    for text in [
+        r#"{"key":"a","value":"1","ttl_ms":120000}"#,
+        r#"[{"key":"a","value":"1","ttl_ms":"120000"}]"#,
+        r#"[{"key":"a","flags":0,"ttl_ms":120000.0}]"#,
+        r#"{"kvs":[{"key":"YQ==","value":"MQ==","lease":7,"ttl_ms":120000}]}"#,
+    ] {
+        assert_eq!(times(opened(text)).unwrap(), ["a 2"], "{text}");
+        assert_eq!(times(opened(text).without_leased(true)).unwrap(), [""; 0], "{text}");
+    }
+    let table = "key\tvalue\tttl_ms\r\na\t1\t120000\r\nb\t\t\nc\t3\t-1\ngone\t4\t-2\n";
+    assert_eq!(times(opened(table).with_header(true)).unwrap(), ["a 2", "b 0", "c 0"]);
+    let short = times(opened("key\tvalue\tttl_ms\na\t1\n").with_header(true)).unwrap_err();
+    assert!(short.starts_with("F:2: the line has no cell"), "{short}");
+}
+
+#[test]
+fn the_earlier_end_counts_and_a_doubtful_one_is_refused() {
+    let with = |fields: &str| times(opened(&format!(r#"{{"key":"a","value":"1",{fields}}}"#)));
+    let soon = crate::cli::shared::wall_clock::now_ms() + 600_000;
+    assert_eq!(with(&format!(r#""ttl_ms":60000,"expires_ms":{soon}"#)).unwrap(), ["a 1"]);
+    assert_eq!(with(r#""ttl_ms":60000,"expires_ms":1500000000000"#).unwrap(), [""; 0]);
+    assert_eq!(with(r#""lease":7"#).unwrap(), [""; 0], "its end is unknown");
+    for fields in
+        [r#""ttl_ms":0"#, r#""ttl_ms":"1h""#, r#""ttl_ms":1.5"#, r#""expires_ms":1900000000"#]
+    {
+        assert!(with(fields).unwrap_err().contains("milliseconds"), "{fields}");
+    }
+    assert!(
+        read(r#"[{"key":"a","flags":0,"value":"MQ==","TTL":5}]"#).unwrap_err().contains("ttl_ms")
+    );
+}
+
+#[test]
+fn an_item_comes_with_its_notes_and_a_claim_that_delays_it_becomes_its_due_time() {
+    let item = "queue/q/0000000000000000007";
+    let line = |part, value, more| format!(r#"{{"key":"{item}{part}","value":"{value}"{more}}}"#);
+    let file = |claim| [line("", "job", ""), line("/note", "{}", ""), claim].join("\n");
+    let found = |text: &str| {
+        let mut all = Vec::new();
+        let mut add = |Found { record, notes, .. }| {
+            all.push((record.key.escape_ascii().to_string(), notes.len()));
+            Ok(())
+        };
+        opened(text).silent().for_each(&mut add).unwrap();
+        all
+    };
+    assert_eq!(found(&file(line("/taker", "", r#","ttl_ms":9000"#))), [(item.to_owned(), 1)]);
+    let delayed = found(&file(line("/taker", "delayed", r#","ttl_ms":9000"#)));
+    assert!(matches!(&delayed[..], [(key, 1)] if key.starts_with(&format!("{item}/due-"))));
+    let unknown = times(opened(&file(line("/taker", "delayed", "")))).unwrap_err();
+    assert!(unknown.starts_with("F:3: this key delays an item"), "{unknown}");
 }

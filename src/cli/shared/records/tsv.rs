@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder, Terminator};
 
-use super::{CR_ALONE, Record};
+use super::{CR_ALONE, Expiry, Record};
 use crate::cli::shared::output::unescape;
 
 /// How the cells of tab-separated lines are written.
@@ -41,6 +41,21 @@ pub(super) fn csv_parser() -> Reader {
     ReaderBuilder::new().delimiter(b'\t').terminator(Terminator::Any(b'\n')).build()
 }
 
+/// Takes the third cell off a row, if the header has named such a `column`.
+pub(super) fn split_expiry<'a>(
+    row: &'a [u8],
+    column: Option<&str>,
+) -> Result<(&'a [u8], Expiry), String> {
+    let Some(name) = column else { return Ok((row, Expiry::default())) };
+    let tab =
+        row.iter().rposition(|byte| *byte == b'\t').filter(|tab| row[..*tab].contains(&b'\t'));
+    // Without its last cell, a key that should expire would last for ever.
+    let tab =
+        tab.ok_or_else(|| format!("the line has no cell for `{name}`: write -1 for never"))?;
+    let cell = String::from_utf8_lossy(&row[tab + 1..]);
+    Ok((&row[..tab], Expiry::default().with(name, cell.trim().trim_matches('"'))?))
+}
+
 /// Parses a row as a record.
 pub(super) fn record(line: &[u8], cells: Cells, csv: &mut Reader) -> Result<Record, String> {
     if cells != Cells::Plain && line.trim_ascii_start().starts_with(b"{\"") {
@@ -76,7 +91,7 @@ pub(super) fn record(line: &[u8], cells: Cells, csv: &mut Reader) -> Result<Reco
         }
         _ => Ok(Bytes::copy_from_slice(cell)),
     };
-    Ok(Record { key: bytes(key)?, value: bytes(value)? })
+    Ok(Record::lasting(bytes(key)?, bytes(value)?))
 }
 
 /// Whether a value looks like more records separated by carriage returns, as old Mac programs
@@ -98,7 +113,8 @@ pub(super) fn check(row: &[u8], record: &Record, cells: Cells) -> Result<(), &'s
         Err("the key has spaces around it: remove them, or use --plain if they are part of it")
     } else if cells == Cells::Undecided && record.value.contains(&b'\t') {
         Err(
-            "the line has more than two cells: remove the others, or use --plain if the value has tabs",
+            "the line has more than two cells: remove the others, or use --plain if the value has tabs. \
+             A time to live needs --header, and the name ttl_ms for the third column",
         )
     } else {
         Ok(())
@@ -139,7 +155,7 @@ fn quoted(row: &[u8], csv: &mut Reader) -> Result<Record, String> {
         rest = &rest[read..];
     }
     match <[Bytes; 2]>::try_from(cells) {
-        Ok([key, value]) => Ok(Record { key, value }),
+        Ok([key, value]) => Ok(Record::lasting(key, value)),
         Err(cells) => Err(format!("{} cells, but KEY<tab>VALUE has two", cells.len())),
     }
 }

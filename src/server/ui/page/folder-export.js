@@ -10,29 +10,43 @@ export async function exportFolder({ store, changes, prefixes }, folder) {
   /** @type {Blob[]} */
   const parts = [];
   let count = 0;
-  let leased = 0;
-  const reading = store.scan(readableParts(folder, prefixes), "values", (entries) => {
-    // A browser can move blobs out of memory.
-    parts.push(new Blob(entries.map(lineOf)));
+  // One page after the other, since each of its leases takes a request.
+  let writing = Promise.resolve();
+  const scanning = store.scan(readableParts(folder, prefixes), "values", (entries) => {
     count += entries.length;
-    leased += entries.filter((entry) => entry.lease).length;
+    writing = writing.then(async () => {
+      const lines = [];
+      for (const entry of entries) lines.push(await lineOf(store, entry));
+      // A browser can move blobs out of memory.
+      parts.push(new Blob(lines));
+    });
   });
+  const reading = scanning.then((revision) => writing.then(() => revision));
   try {
     const what = folder.length > 0 ? keyName(folder) : "all keys";
     const revision = await changes.during(["Exporting ", what], reading);
     const name = `${fileName(folder)}-${revision}.jsonl`;
     save(name, parts);
     const done = `Exported ${countOf(count, "key")} at revision ${counted(revision)}`;
-    const lost = leased ? ` Leases are left out: ${countOf(leased, "key")} will not expire.` : "";
     const command = element("code", {}, `quorate import ${name}`);
-    changes.note(`${done}. To load the file: `, command, ".", lost);
+    changes.note(`${done}. To load the file: `, command, ".");
   } catch (error) {
     changes.fail(error);
   }
 }
 
-/** @param {{key: Uint8Array, value: Uint8Array}} entry */
-const lineOf = ({ key, value }) => `{${field("key", key)},${field("value", value)}}\n`;
+/**
+ * @param {import("./key-store.js").KeyStore} store
+ * @param {{key: Uint8Array, value: Uint8Array, lease?: number}} entry
+ */
+async function lineOf(store, { key, value, lease }) {
+  const fields = `${field("key", key)},${field("value", value)}`;
+  if (!lease) return `{${fields}}\n`;
+  const left = await store.leaseLeftMs(lease).catch(() => 0);
+  // An import leaves out a key whose lease has no known time, and says so.
+  if (!left) return `{${fields},"lease":${lease}}\n`;
+  return `{${fields},"ttl_ms":${left},"expires_ms":${Date.now() + left}}\n`;
+}
 
 /** @param {string} name @param {Uint8Array} bytes */
 function field(name, bytes) {

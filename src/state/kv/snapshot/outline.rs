@@ -1,9 +1,11 @@
 //! A verified state whose keys are not in memory, for backups of any size.
 
 use quorate_protocol::types::{Membership, Position};
+use quorate_protocol::wire::client::Success;
 
 use super::builder::Builder;
 use super::restored::Jump;
+use crate::kv::ReadOp;
 use crate::kv::access::Access;
 use crate::kv::record::{self, Record, RecordError};
 use crate::kv::space_accounting::{Account, REMOVAL_BYTES};
@@ -54,6 +56,15 @@ impl Outline {
     #[must_use]
     pub fn access(&self) -> &Access {
         self.state.access()
+    }
+
+    /// How long a lease had left. It is 0 for one that does not exist.
+    #[must_use]
+    pub fn time_left_ms(&self, lease: u64) -> u64 {
+        let Ok(Success::Lease(lease)) = self.state.read(&ReadOp::LeaseTime(lease)) else {
+            return 0;
+        };
+        lease.left_ms.unwrap_or(lease.ttl_ms)
     }
 
     /// See [`StateMachine::keys_hash`].
