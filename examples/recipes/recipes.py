@@ -70,16 +70,13 @@ async def pay(db: quorate.Client, payment: str, payer: str, payee: str, amount: 
 
 # begin: worker
 async def work(db: quorate.Client, send: Callable[[str], Awaitable[None]]) -> None:
-    """Send each mail. One that fails waits 5 seconds, and is put aside after 5 attempts."""
-    mails = db.queue("mails", retry_delay=5, max_attempts=5, dead="mails-failed")
-    while True:
-        mail = await mails.take()  # Waits through an outage.
-        try:
-            async with mail:  # Gives it back unless it is acknowledged.
-                await send(mail.text)  # This may happen twice.
-                await mail.acknowledge(Txn().increment("sent"))  # This happens once.
-        except Exception:
-            logging.exception("attempt %d at mail %d failed", mail.attempts, mail.number)
+    """Send each mail. One that fails is tried again later, and is put aside after 5 attempts."""
+
+    async def handle(mail: quorate.Item) -> Txn:
+        await send(mail.text)  # This may happen twice.
+        return Txn().increment("sent")  # This happens once.
+
+    await db.queue("mails", max_attempts=5, dead="mails-failed").work(handle)
 
 
 # end: worker

@@ -58,14 +58,13 @@ async fn pay(store: &Store, id: &str, from: &str, to: &str, amount: i64) -> Resu
 
 // begin: worker
 async fn work(client: &Client, send: impl AsyncFn(&[u8]) -> std::io::Result<()>) -> Error {
-    let mails = client.queue("mails").retry_delay(Duration::from_secs(5));
-    let mails = mails.max_attempts(5).dead("mails-failed");
+    let mails = client.queue("mails").max_attempts(5).dead("mails-failed");
     loop {
         match mails.take().await {
             Ok(mail) => {
                 if let Err(error) = send(mail.value()).await {
-                    // Dropping the mail gives it back.
-                    eprintln!("attempt {} failed: {error}", mail.attempts());
+                    // If this fails too, the mail returns when its claim expires.
+                    mail.fail(error).await.ok();
                 } else if let Err(error) = mail.acknowledge().await {
                     eprintln!("the mail may be sent again: {error}");
                 }

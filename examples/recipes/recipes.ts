@@ -53,18 +53,11 @@ async function pay(db: Client, id: string, from: string, to: string, amount: num
 // begin: worker
 /** Sends mails until the signal is aborted, and then throws its reason. */
 async function work(db: Client, send: (mail: string) => Promise<void>, signal: AbortSignal) {
-  const mails = db.queue("mails", { retryDelay: 5000, maxAttempts: 5, dead: "mails-failed" });
-  for (;;) {
-    const item = await mails.take({ signal });
-    try {
-      await send(item.text);
-      await item.acknowledge(new Txn().increment("mails-sent"));
-    } catch (error) {
-      console.error(`mail ${item.number}, attempt ${item.attempts}: ${error}`);
-    } finally {
-      await item.release(); // does nothing after `acknowledge`
-    }
-  }
+  const mails = db.queue("mails", { maxAttempts: 5, dead: "mails-failed" });
+  await mails.work(async (mail) => {
+    await send(mail.text); // this may happen twice
+    return new Txn().increment("mails-sent"); // this happens once
+  }, { signal });
 }
 // end: worker
 

@@ -40,8 +40,7 @@ def worker_count(db: sync.Client) -> int:
 
 
 def queued(db: sync.Client, name: str) -> list[int]:
-    entries = db.scan(prefix=f"queue/{name}/")
-    return [int(entry.text) for entry in entries if not entry.key.endswith(b"/taker")]
+    return [int(item.text) for item in db.queue(name).items()]
 
 
 def assert_each_job_is_in_one_place(db: sync.Client) -> None:

@@ -31,24 +31,19 @@ async function render(report: number, item: Taken): Promise<string> {
   return `made by ${me} at attempt ${item.attempts}`;
 }
 
-/** Takes one job. If it fails, the end of this function gives it back for a later attempt. */
-async function workOnce(): Promise<void> {
-  await using item = await jobs.take({ signal });
+/** Does one job. If this throws, the job is given back with the error, for a later attempt. */
+async function handle(item: Taken): Promise<Txn> {
   const report = Number(item.text);
-  try {
-    const result = await render(report, item);
-    // The job leaves the queue in the same transaction, so this happens once.
-    await item.acknowledge(new Txn().put(`reports/${report}`, result).increment("reports-made"));
-    console.log(`report ${report} is made`);
-  } catch (error) {
-    console.error(`report ${report}, attempt ${item.attempts}: ${error}`);
-  }
+  const result = await render(report, item);
+  console.log(`report ${report} is made`);
+  // The job leaves the queue in the same transaction, so this happens once.
+  return new Txn().put(`reports/${report}`, result).increment("reports-made");
 }
 
 async function runWorker(number: number): Promise<void> {
   // The key comes back by itself after an outage, and is deleted at the end of this function.
   await using _registration = await db.register(`workers/${me}/${number}`, "", { ttl, signal });
-  await repeat(workOnce);
+  await jobs.work(handle, { signal });
 }
 
 /** Queues the next report, unless the workers are busy. */
