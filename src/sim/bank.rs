@@ -70,6 +70,7 @@ pub fn ranges(success: &Success) -> Vec<(u64, &[KeyValue])> {
 pub fn looks_elsewhere(op: &Op) -> bool {
     matches!(op, Op::Range(range) if range.keys != KeyRange::prefix(PREFIX))
         || crate::random_workload::is_its_transaction(op)
+        || crate::queue_workload::is_its_write(op)
 }
 
 /// The coverage situations that an answer shows.

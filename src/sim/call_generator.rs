@@ -12,6 +12,7 @@ use crate::bank::{BankWorkload, looks_elsewhere};
 use crate::chance::Chance;
 use crate::lease_workload::LeaseWorkload;
 use crate::plan::Workload;
+use crate::queue_workload::QueueWorkload;
 use crate::random_workload::{RandomWorkload, lengthened};
 use crate::token_workload::TokenWorkload;
 
@@ -27,6 +28,7 @@ pub struct CallGenerator {
     bank: BankWorkload,
     leases: LeaseWorkload,
     random: RandomWorkload,
+    queues: QueueWorkload,
     /// Set for the client that only creates and revokes tokens.
     tokens: Option<TokenWorkload>,
 }
@@ -48,6 +50,7 @@ impl CallGenerator {
             bank,
             leases,
             random: RandomWorkload::new(seed, client),
+            queues: QueueWorkload::new(seed, client),
             tokens,
         }
     }
@@ -65,6 +68,7 @@ impl CallGenerator {
         }
         self.leases.learn(op, outcome);
         self.random.learn(outcome);
+        self.queues.learn(op, outcome);
         self.tokens.iter_mut().for_each(|tokens| tokens.learn(op, outcome));
         if matches!(op, Op::Get(get) if get.revision != 0) {
             return;
@@ -92,6 +96,9 @@ impl CallGenerator {
     pub fn next(&mut self, workload: &Workload, generation: u64) -> Op {
         if let Some(tokens) = &mut self.tokens {
             return tokens.call(workload.limited_tokens);
+        }
+        if self.queues.is_next(workload.queue_percent) {
+            return self.queues.call();
         }
         if self.random.is_next(workload.explorer_percent) {
             return lengthened(self.random.call(), workload.extra_steps);
@@ -129,6 +136,11 @@ impl CallGenerator {
             (65..75, false) => Op::Delete(Delete { key, return_previous: chance.percent(30) }),
             (75.., _) => self.swap(key, value),
         }
+    }
+
+    /// The call of a client that was woken for an item.
+    pub(crate) fn take(&mut self, queue: &str) -> Op {
+        self.queues.take(queue)
     }
 
     fn swap(&mut self, key: Bytes, value: Bytes) -> Op {

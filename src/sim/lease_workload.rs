@@ -13,6 +13,7 @@ use quorate_protocol::wire::client::{
 
 use crate::chance::Chance;
 use crate::lock_workload;
+use crate::oracle::queue_items;
 
 /// The prefix of all keys that are attached to leases.
 const PREFIX: &str = "lease";
@@ -23,10 +24,13 @@ const KEYS: u64 = 5;
 /// How many leases a client holds at most.
 const MOST_LEASES: usize = 3;
 
-/// Whether a key may be deleted by a lease. The history checkers skip such keys.
+/// Whether a key may be deleted by a lease, or belongs to a queue. The history checkers skip such
+/// keys.
 #[must_use]
 pub fn is_leased(key: &[u8]) -> bool {
-    key.starts_with(PREFIX.as_bytes()) || key.starts_with(lock_workload::PREFIX.as_bytes())
+    [PREFIX, lock_workload::PREFIX, queue_items::PREFIX]
+        .iter()
+        .any(|it| key.starts_with(it.as_bytes()))
 }
 
 /// Generates one client's calls on leases and old revisions.

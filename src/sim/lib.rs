@@ -15,7 +15,7 @@
 //! | Run nodes, network, disks and clients | [`world`] |
 //! | Choose each client's next call | [`call_generator`] |
 //! | Workloads: transactions, leases, tokens | [`bank`], [`lease_workload`], [`token_workload`] |
-//! | Workloads: random operations, lock queues | [`random_workload`], `lock_workload` |
+//! | Workloads: random operations, locks, queues | [`random_workload`], `lock_workload`, `queue_workload` |
 //! | Record what happens | [`facts`], [`observer`], [`global_state`] |
 //! | Check the claims after every fact | [`invariants`] |
 //! | Reference models for the checks | [`oracle`] |
@@ -77,6 +77,7 @@ mod lock_workload;
 pub mod observer;
 pub mod oracle;
 pub mod plan;
+mod queue_workload;
 pub mod random_workload;
 pub mod run_log;
 pub mod search;

@@ -296,6 +296,22 @@ sometimes! {
     LeaseRenewed,
     /// a client tried to renew a lease that had ended
     LeaseRenewedTooLate,
+    /// a delayed item of a queue became ready
+    ItemBecameDue,
+    /// an item was taken again
+    ItemTakenAgain,
+    /// an item was given back after its last attempt
+    ItemDied,
+    /// a worker had lost its claim
+    ClaimLost,
+    /// an item was acknowledged in a full store
+    FullStoreDrained,
+    /// an item was acknowledged in a restored store
+    RestoredItemAcknowledged,
+    /// a waiter was woken for an item
+    WaiterWoken,
+    /// a waiter's turn came in a lock's line
+    LockHandedOver,
     /// a key was read as it had been at an old revision
     PastRead,
     /// a client asked for a compacted revision

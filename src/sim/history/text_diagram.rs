@@ -170,6 +170,7 @@ fn success_words(success: &Success) -> String {
         | Success::Queue { .. }
         | Success::Queues { .. }
         | Success::QueueItems { .. }
+        | Success::Wait(_)
         | Success::Watch { .. } => " -> another operation's answer".to_owned(),
     }
 }

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_protocol::client::Outcome;
-use quorate_protocol::wire::client::{ErrorCode, Op};
+use quorate_protocol::wire::client::{ErrorCode, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -18,6 +19,27 @@ use crate::global_state::GlobalState;
 pub(super) struct ReadsAtARevision {
     /// The pending reads.
     asked: BTreeMap<u64, Op>,
+    /// The pending reads of a time to live, whose answers have no revision. Each has its key, and
+    /// the leases that the key has had since the call, with their times to live.
+    expiries: BTreeMap<u64, (Bytes, Vec<Expiry>)>,
+}
+
+/// The lease of a key that exists, and its time to live.
+type Expiry = Option<(u64, u64)>;
+
+fn expiry(known: &GlobalState, key: &Bytes) -> Expiry {
+    let lease = known.oracle.lease_of(key)?;
+    Some((lease, known.oracle.lease_ttl_ms(lease).unwrap_or(0)))
+}
+
+fn check_expiry(key: &Bytes, possible: &[Expiry], outcome: &Outcome) -> Result<(), String> {
+    let told = match outcome {
+        Outcome::Done(Success::Lease(told)) => Some((told.lease, told.ttl_ms)),
+        Outcome::NotExecuted(failure) if failure.code == ErrorCode::NotFound => None,
+        _ => return Ok(()),
+    };
+    let is_true = possible.contains(&told);
+    is_true.then_some(()).ok_or_else(|| format!("{key:?} had {possible:?}, and not {outcome:?}"))
 }
 
 impl Invariant for ReadsAtARevision {
@@ -32,10 +54,23 @@ impl Invariant for ReadsAtARevision {
 
     fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Invoked { call, op: op @ (Op::Get(_) | Op::Range(_)), .. } => {
+            Fact::Invoked {
+                call,
+                op: op @ (Op::Get(_) | Op::Range(_) | Op::Queues(_) | Op::QueueItems(_)),
+                ..
+            } => {
                 self.asked.insert(*call, (*op).clone());
             }
+            Fact::Invoked { call, op: Op::Ttl { key }, .. } => {
+                self.expiries.insert(*call, (key.clone(), vec![expiry(known, key)]));
+            }
+            Fact::Applied { .. } if known.newly_executed.is_some() => {
+                self.expiries.values_mut().for_each(|(key, all)| all.push(expiry(known, key)));
+            }
             Fact::Completed { call, outcome, .. } => {
+                if let Some((key, all)) = self.expiries.remove(call) {
+                    return check_expiry(&key, &all, outcome);
+                }
                 let Some(op) = self.asked.remove(call) else { return Ok(()) };
                 match outcome {
                     Outcome::Done(told) => {

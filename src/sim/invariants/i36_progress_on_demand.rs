@@ -48,7 +48,11 @@ impl Invariant for ProgressOnDemand {
                     ));
                 }
             }
-            Notice::Answer(_) | Notice::End(_) | Notice::Report | Notice::Stream(_) => {}
+            Notice::Answer(_)
+            | Notice::End(_)
+            | Notice::Report
+            | Notice::Stream(_)
+            | Notice::Wait(_) => {}
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use quorate_protocol::types::{Entry, Payload};
 use quorate_protocol::wire::client::ErrorCode;
-use quorate_state::kv::{Command, WriteOp};
+use quorate_state::kv::Command;
 
 use crate::oracle::Oracle;
 
@@ -48,16 +48,14 @@ pub(super) fn renewed_by(entry: &Entry, oracle: &Oracle) -> Vec<Expiring> {
         Some(Command::OpenSession { number, .. }) if code.is_none() => {
             vec![Expiring::Session(if number == 0 { entry.index.0 } else { number })]
         }
-        Some(Command::Write { session, op: WriteOp::GrantLease { lease, .. }, .. })
-            if execution.fresh && code.is_none() =>
-        {
-            vec![Expiring::Session(session), Expiring::Lease(lease)]
-        }
         Some(
             Command::KeepAlive { session }
             | Command::Resolve { session, .. }
             | Command::Write { session, .. },
-        ) => vec![Expiring::Session(session)],
+        ) => {
+            let granted = oracle.granted_at(entry.index.0).map(Expiring::Lease);
+            granted.chain([Expiring::Session(session)]).collect()
+        }
         Some(Command::Clock { renewed, .. }) => renewed.into_iter().map(Expiring::Lease).collect(),
         _ => vec![],
     }

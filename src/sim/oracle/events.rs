@@ -111,11 +111,20 @@ impl Oracle {
             return self.operate(op, value_bytes, index);
         }
         let only = op.key().cloned();
+        self.noting(only.as_ref(), |oracle| oracle.operate_within_quotas(op, value_bytes, index))
+    }
+
+    /// Notes what `write` changes: `only` that key, or any.
+    pub(super) fn noting(
+        &mut self,
+        only: Option<&Bytes>,
+        write: impl FnOnce(&mut Self) -> OpResult,
+    ) -> OpResult {
         self.extended.clear();
-        let before = self.part(only.as_ref());
-        let result = self.operate_within_quotas(op, value_bytes, index);
+        let before = self.part(only);
+        let result = write(self);
         self.end_emptied(result.is_ok());
-        let now = self.part(only.as_ref());
+        let now = self.part(only);
         let mut keys: Vec<&Bytes> = before.keys().chain(now.keys()).collect();
         keys.sort();
         keys.dedup();

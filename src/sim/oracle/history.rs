@@ -9,6 +9,7 @@ use quorate_protocol::wire::client::{ErrorCode, KeyValue, Op, OpResult, Success}
 use quorate_state::kv::Scan;
 
 use super::multi_key::scan;
+use super::queue_items::{counts, page};
 use super::{Change, Oracle, refused};
 
 /// The limits of the history.
@@ -64,6 +65,20 @@ impl Oracle {
                     *at = revision;
                 }
                 found
+            }
+            Op::Queues(asked) => {
+                let mut queues = counts(&self.data_at(revision), asked);
+                // These times are approximate.
+                if let Success::Queues { queues: told, .. } = told {
+                    for (queue, told) in queues.iter_mut().zip(told).filter(|it| it.0.ready > 0) {
+                        queue.ready_since_ms = told.ready_since_ms;
+                    }
+                }
+                Success::Queues { revision, index, queues, more: false }
+            }
+            Op::QueueItems(asked) => {
+                let (items, more) = page(&self.data_at(revision), asked);
+                Success::QueueItems { revision, index, items, more }
             }
             _ => return None,
         };

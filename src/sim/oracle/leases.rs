@@ -12,6 +12,8 @@ pub(super) struct Lease {
     /// Unknown until the clock has advanced.
     deadline_ms: Option<u64>,
     ends_when_empty: bool,
+    /// The index of the entry that has granted it.
+    granted_at: u64,
     /// The token that it is reserved for while it is empty; 0 for none.
     pub(super) owner: u64,
 }
@@ -22,7 +24,8 @@ impl Oracle {
             return refused(ErrorCode::BadRequest);
         }
         let owner = if self.stores_prefixes { self.caller } else { 0 };
-        self.leases.insert(lease, Lease { ttl_ms, owner, ..Lease::default() });
+        let granted_at = self.executions.len() as u64 + 1;
+        self.leases.insert(lease, Lease { ttl_ms, owner, granted_at, ..Lease::default() });
         Ok(Success::Lease(Told { lease, ttl_ms, ..Told::default() }))
     }
 
@@ -90,6 +93,11 @@ impl Oracle {
     #[must_use]
     pub fn lease_ttl_ms(&self, lease: u64) -> Option<u64> {
         self.leases.get(&lease).map(|lease| lease.ttl_ms)
+    }
+
+    /// The leases that the entry at `index` granted, and that still exist.
+    pub fn granted_at(&self, index: u64) -> impl Iterator<Item = u64> + '_ {
+        self.leases.iter().filter(move |(_, it)| it.granted_at == index).map(|(lease, _)| *lease)
     }
 
     /// The leases that the entry at `index` expired.

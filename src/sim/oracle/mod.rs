@@ -16,9 +16,12 @@ use crate::lease_workload::is_leased;
 
 mod etcd;
 mod events;
+mod expiry;
 mod history;
 mod leases;
 mod multi_key;
+pub(crate) mod queue_items;
+mod queues;
 mod quotas;
 mod retention;
 pub mod rights;
@@ -169,9 +172,8 @@ impl Oracle {
                 self.sessions.remove(&session);
                 Ok(Success::Empty)
             }
-            Command::NameStore { .. } | Command::Time { .. } | Command::Due { .. } => {
-                Ok(Success::Empty)
-            }
+            Command::NameStore { .. } | Command::Time { .. } => Ok(Success::Empty),
+            Command::Due { unix_ms } => self.noting(None, |oracle| oracle.make_due(unix_ms)),
             Command::KeepHistory { bytes, stores_prefixes } => {
                 self.stores_prefixes = stores_prefixes;
                 self.keep_history(bytes);
@@ -265,11 +267,12 @@ impl Oracle {
                 self.set_quota(prefix, bytes);
                 Ok(Success::Put { revision: self.writes + 1, index, previous: None })
             }
-            WriteOp::Users(_)
-            | WriteOp::Copy(_)
-            | WriteOp::Queue { .. }
-            | WriteOp::Expiring { .. }
-            | WriteOp::Touch { .. } => {
+            WriteOp::Queue { op, unix_ms } => self.write_to_queue(*op, unix_ms, index),
+            WriteOp::Expiring { op, ttl_ms } => {
+                self.write_expiring(*op, ttl_ms, value_bytes, index)
+            }
+            WriteOp::Touch { key, ttl_ms } => self.touch_key(key, ttl_ms, index),
+            WriteOp::Users(_) | WriteOp::Copy(_) => {
                 unreachable!("these have their own simulations")
             }
             WriteOp::Access(op) => self.access(*op, index),

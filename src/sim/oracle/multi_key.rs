@@ -71,6 +71,7 @@ fn at_revision(mut result: Success, at: u64) -> Success {
         | Success::Status(_)
         | Success::Members(_)
         | Success::Tokens(_)
+        | Success::Wait(_)
         | Success::Watch { .. } => {}
     }
     result
@@ -98,7 +99,7 @@ impl Oracle {
         value_bytes: u64,
         index: u64,
     ) -> OpResult {
-        let data = self.data.clone();
+        let before = (self.data.clone(), self.leases.clone());
         let writes = self.writes;
         let mut has_written = false;
         let transaction = self.without_met_requirements(transaction);
@@ -106,7 +107,7 @@ impl Oracle {
         self.writes = writes;
         match result {
             Ok(success) if is_aborted(&success) => {
-                self.data = data;
+                (self.data, self.leases) = before;
                 refused(ErrorCode::Compacted)
             }
             Ok(success) => {
@@ -114,7 +115,7 @@ impl Oracle {
                 Ok(at_revision(success, self.writes + 1))
             }
             Err(failure) => {
-                self.data = data;
+                (self.data, self.leases) = before;
                 Err(failure)
             }
         }

@@ -30,24 +30,25 @@ pub fn allows(grant: &Grant, op: &Op) -> bool {
     match op {
         Op::Get(get) => owns(grant, &get.key),
         Op::Range(range) => owns_range(grant, &range.keys),
-        Op::Put(_) | Op::Append(_) | Op::Delete(_) | Op::CompareAndSwap(_) | Op::Increment(_) => {
-            writes && op.key().is_some_and(|key| owns(grant, key))
-        }
+        Op::Put(_)
+        | Op::Append(_)
+        | Op::Delete(_)
+        | Op::CompareAndSwap(_)
+        | Op::Increment(_)
+        | Op::Expiring { .. }
+        | Op::Touch { .. } => writes && op.key().is_some_and(|key| owns(grant, key)),
         Op::DeleteRange(delete) => writes && owns_range(grant, &delete.keys),
         Op::Transaction(all) => {
             all.compare.iter().all(|compare| owns(grant, &compare.key))
                 && all.success.iter().chain(&all.failure).all(|op| allows(grant, op))
         }
         Op::Lease(LeaseOp::Info(_)) => true,
-        // Only clients without a token watch in the simulator.
-        Op::Lease(LeaseOp::List(_))
-        | Op::Watch(_)
-        | Op::Queue(_)
-        | Op::Queues(_)
-        | Op::QueueItems(_)
-        | Op::Expiring { .. }
-        | Op::Touch { .. }
-        | Op::Ttl { .. } => grant.prefixes.is_empty(),
+        Op::Ttl { key } => owns(grant, key),
+        // No limited token of the simulator watches, or covers a queue.
+        Op::Lease(LeaseOp::List(_)) | Op::Watch(_) | Op::Queues(_) | Op::QueueItems(_) => {
+            grant.prefixes.is_empty()
+        }
+        Op::Queue(_) => writes && grant.prefixes.is_empty(),
         Op::Lease(_) | Op::Resolve { .. } => writes,
         Op::Compact { .. } | Op::Admin(_) => {
             grant.role >= Role::Operator && grant.prefixes.is_empty()

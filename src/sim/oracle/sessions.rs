@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_protocol::wire::client::{ErrorCode, KeyValue, OpResult, Resolved, Success};
 use quorate_state::kv::WriteOp;
 
@@ -53,6 +54,10 @@ fn entry_bytes(success: &Success, overhead: usize) -> usize {
             previous.iter().flatten().map(|it| it.key.len() + it.value.len() + 64).sum()
         }
         Success::Transaction { results, .. } => results.iter().map(|it| entry_bytes(it, 64)).sum(),
+        Success::Queue { item: Some(item), .. } => {
+            let texts = item.error.iter().chain(item.origin.as_ref().map(|origin| &origin.queue));
+            item.value.as_ref().map_or(0, Bytes::len) + texts.map(String::len).sum::<usize>() + 64
+        }
         _ => 0,
     }
 }
@@ -175,13 +180,21 @@ impl Oracle {
     }
 }
 
-/// Whether two writes are the same request. A node draws a new number for each attempt at a grant.
+/// Whether two writes are the same request. A node draws a new number for each attempt at a grant,
+/// and gives each attempt at a write to a queue its own time.
 fn is_same(first: &WriteOp, repeat: &WriteOp) -> bool {
     match (first, repeat) {
         (
             WriteOp::GrantLease { lease, ttl_ms },
             WriteOp::GrantLease { lease: again, ttl_ms: same },
         ) => ttl_ms == same && (lease == again || lease.min(again) >= &(1 << 52)),
-        _ => first == repeat,
+        _ => {
+            let [first, repeat] = [first, repeat].map(|op| {
+                let mut op = op.clone();
+                op.set_time(|| 0);
+                op
+            });
+            first == repeat
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_protocol::types::Index;
-use quorate_protocol::wire::client::AccessOp;
+use quorate_protocol::wire::client::{AccessOp, ItemState, QueueAction, Retries};
 use quorate_state::kv::{Account, Command, Growth, Step, WriteOp};
 use serde::Serialize;
 
@@ -76,6 +76,12 @@ impl Oracle {
             Some(WriteOp::GrantLease { .. }) => {
                 Growth { most_bytes: LEASE_BYTES, ..Growth::default() }
             }
+            Some(op) if single_writes(op).into_iter().any(is_rough) => {
+                let is_right = self.may_expect(op, found);
+                return is_right
+                    .then_some(())
+                    .ok_or_else(|| format!("expects {found:?} of {op:?}"));
+            }
             Some(op) => {
                 let most_bytes = self.most_added(op);
                 let is_small = most_bytes == 0 || self.is_small(op).unwrap_or(found.is_small);
@@ -86,6 +92,37 @@ impl Oracle {
             return Err(format!("expects {found:?} instead of {expected:?} of {op:?}"));
         }
         Ok(())
+    }
+
+    /// Checks a [rough](is_rough) forecast: a full store can be drained, and cannot be filled further.
+    fn may_expect(&self, op: &WriteOp, found: Growth) -> bool {
+        let is_free = found.most_bytes == 0;
+        let queue = match op {
+            WriteOp::Queue { op, .. } => op,
+            WriteOp::Transaction(_) => return true,
+            _ => return found.most_bytes >= self.added(op),
+        };
+        match &queue.action {
+            QueueAction::Put { .. } => !found.is_small && found.most_bytes >= self.added(op),
+            QueueAction::Take { retries: Retries { dead: None, .. }, .. } => {
+                let has_claims = !self.items_in(&queue.queue, ItemState::Taken).is_empty();
+                found.is_small && (is_free || has_claims)
+            }
+            QueueAction::Take { .. }
+            | QueueAction::GiveBack { retries: Retries { dead: Some(_), .. }, .. }
+            | QueueAction::Retry { to: Some(_), .. } => found.is_small,
+            QueueAction::Acknowledge { .. }
+            | QueueAction::GiveBack { .. }
+            | QueueAction::Retry { .. }
+            | QueueAction::Remove { .. } => is_free,
+        }
+    }
+
+    /// What a write adds to the keys, apart from the digit by which a queue's counter may grow.
+    fn added(&self, op: &WriteOp) -> u64 {
+        let mut after = self.clone();
+        drop(after.operate(op.clone(), u64::MAX, 0));
+        size(&after.data, b"").saturating_sub(size(&self.data, b"") + 1)
     }
 
     /// What a write adds if each key gets the longest value that any branch can give it.
@@ -132,6 +169,11 @@ impl Oracle {
     }
 }
 
+/// Whether the documentation gives only bounds for the forecast of this write.
+fn is_rough(op: &WriteOp) -> bool {
+    matches!(op, WriteOp::Queue { .. } | WriteOp::Expiring { .. } | WriteOp::Touch { .. })
+}
+
 /// Whether any branch of a command stores something, so that it needs space.
 pub(crate) fn needs_space(command: &Bytes) -> bool {
     write_of(command).iter().flat_map(single_writes).any(|op| match op {
@@ -139,10 +181,16 @@ pub(crate) fn needs_space(command: &Bytes) -> bool {
         | WriteOp::Update { .. }
         | WriteOp::Append { .. }
         | WriteOp::Increment { .. }
-        | WriteOp::Queue { .. }
         | WriteOp::Expiring { .. }
         | WriteOp::Touch { .. }
         | WriteOp::GrantLease { .. } => true,
+        WriteOp::Queue { op, .. } => match &op.action {
+            QueueAction::Put { .. } | QueueAction::Take { .. } => true,
+            // A queue that the caller names needs room for its counter.
+            QueueAction::GiveBack { retries: Retries { dead: to, .. }, .. }
+            | QueueAction::Retry { to, .. } => to.is_some(),
+            QueueAction::Acknowledge { .. } | QueueAction::Remove { .. } => false,
+        },
         WriteOp::CompareAndSwap { value, .. } => value.is_some(),
         WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. } | AccessOp::Grant { .. }),
         WriteOp::Delete { .. }

@@ -21,6 +21,12 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn of_seed(seed: u64, wish: Wish) -> Self {
+        let mut plan = Self::without_queues(seed, wish);
+        plan.draw_queues(&mut Chance::stream(plan.seed, "has queues", 0, 0));
+        plan
+    }
+
+    fn without_queues(seed: u64, wish: Wish) -> Self {
         let mut plan = Self::with_ample_room(seed, wish);
         plan.draw_connections(&mut Chance::stream(plan.seed, "connections", 0, 0));
         plan
@@ -51,6 +57,7 @@ impl Plan {
             Self::plain(seed, wish),
             ample.clone().without_bad_day(),
             ample,
+            Self::without_queues(seed, wish),
             whole,
         ] {
             if !plans.contains(&plan) {
@@ -260,6 +267,7 @@ fn workload(chance: &mut Chance) -> Workload {
         resolved_percent: 0,
         lease_percent: 0,
         line_percent: 15,
+        queue_percent: 0,
         token_admins: 0,
         limited_tokens: false,
         explorer_percent: 0,

@@ -220,6 +220,9 @@ pub struct Workload {
     /// The percentage of the lease workload's calls that use a lock's queue.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub line_percent: u64,
+    /// The percentage of calls from the queue workload. With it, clients also wait for items and locks.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub queue_percent: u64,
     /// 1 adds a client that creates and revokes the other clients' tokens; 0 does not.
     #[serde(default, rename = "wardens", skip_serializing_if = "is_zero")]
     pub token_admins: u64,

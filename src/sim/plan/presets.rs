@@ -66,6 +66,16 @@ impl Plan {
         }
     }
 
+    /// Replaces most calls with those on queues and on a lock. A limited token covers neither.
+    pub(super) fn draw_queues(&mut self, chance: &mut Chance) {
+        let is_upgrade = Theme::of_seed(self.seed) == Some(Theme::Upgrade);
+        if (is_upgrade || !self.is_timed()) && !self.workload.limited_tokens && chance.percent(40) {
+            self.workload.queue_percent = chance.pick(&[60, 90]);
+            // A store must hold a few items before it is full.
+            self.storage.iter_mut().for_each(|storage| storage.quota_bytes += 6_000);
+        }
+    }
+
     /// The initial members start with an old version, and clients use every operation at once.
     fn rolling_upgrade(&mut self, chance: &mut Chance) {
         let late = chance.below(self.nodes);

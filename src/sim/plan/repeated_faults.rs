@@ -17,7 +17,7 @@ impl Plan {
     }
 
     /// Whether the run measures time, or is an upgrade.
-    fn is_timed(&self) -> bool {
+    pub(super) fn is_timed(&self) -> bool {
         self.swarm.freezes_leader
             || !matches!(Theme::of_seed(self.seed), None | Some(Theme::Tokens | Theme::Leaders))
     }

@@ -251,7 +251,7 @@ impl<'a> Node<'a> {
                     }
                     Notice::End(_) => self.model.ended((connection, id), oldest)?,
                     Notice::Report => drop(self.asked.insert(connection)),
-                    Notice::Stream(_) | Notice::Answer(_) | Notice::Event(_) => {}
+                    Notice::Stream(_) | Notice::Answer(_) | Notice::Event(_) | Notice::Wait(_) => {}
                 }
             }
         }

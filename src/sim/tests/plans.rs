@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_protocol::client::Outcome;
-use quorate_protocol::wire::client::{KeyValue, Lease, LeaseOp, Op, Success};
+use quorate_protocol::wire::client::{
+    KeyValue, Lease, LeaseOp, Op, QueueAction, QueueOp, Retries, Success,
+};
 use quorate_sim::call_generator::CallGenerator;
 use quorate_sim::coverage::limits_in_recovery::MEETINGS;
 use quorate_sim::ledger::{Campaign, Ledger};
@@ -47,7 +49,7 @@ fn a_hundred_seeds_reach_each_limit_with_a_restart_a_snapshot_and_a_new_leader()
 
 /// Operations that ordinary workloads do not generate. They come from sessions, operators,
 /// token admins, watchers and clients that resolve a write.
-const OTHERS: [&str; 20] = [
+const OTHERS: [&str; 21] = [
     "hello",
     "ping",
     "bye",
@@ -60,6 +62,7 @@ const OTHERS: [&str; 20] = [
     "transfer_leadership",
     "snapshot",
     "watch",
+    "wait",
     "unwatch",
     "resolve",
     "tokens",
@@ -97,11 +100,22 @@ fn every_operation_on_keys_is_called() {
     let mut workload = Plan::plain(1, Wish { nodes: None, run_ms: None }).workload;
     workload.bank_percent = 50;
     workload.lease_percent = 50;
+    workload.queue_percent = 30;
     let mut habits = CallGenerator::new(1, 1);
     habits.learn(&bank::read_all(), &books());
     let grant = Op::Lease(LeaseOp::Grant { lease: 7, ttl_ms: 1_000 });
     habits.learn(&grant, &Outcome::Done(Success::Lease(Lease { lease: 7, ..Lease::default() })));
-    let called: BTreeSet<_> = (0..1_000).flat_map(|_| names(&habits.next(&workload, 0))).collect();
+    let take = QueueAction::Take { ttl_ms: 1_000, retries: Retries::default() };
+    let take = Op::from(QueueOp { queue: "a".to_owned(), action: take });
+    let item = Some(Box::default());
+    let taken = Outcome::Done(Success::Queue { revision: 2, index: 2, item, dead: 0, more: false });
+    let call = |number: u64| {
+        if number.is_multiple_of(20) {
+            habits.learn(&take, &taken);
+        }
+        names(&habits.next(&workload, 0))
+    };
+    let called: BTreeSet<_> = (0..3_000).flat_map(call).collect();
     let forgotten: Vec<_> =
         Op::NAMES.iter().filter(|name| !called.contains(*name) && !OTHERS.contains(name)).collect();
     assert!(forgotten.is_empty(), "no client ever calls {forgotten:?}");

@@ -249,6 +249,7 @@ pub fn workload() -> Workload {
         resolved_percent: 80,
         lease_percent: 20,
         line_percent: 0,
+        queue_percent: 0,
         token_admins: 0,
         limited_tokens: false,
         explorer_percent: 0,

@@ -112,6 +112,7 @@ pub(crate) fn claim(id: &str) -> String {
              is announced as the next leader"
         }
         "L7" => "a client leaves a frozen leader in time, however soon its calls give up",
+        "L8" => "after healing, due items become ready, and every waiter hears what it waits for",
         _ => "an assertion in the code",
     };
     sentence.to_owned()

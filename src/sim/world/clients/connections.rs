@@ -128,6 +128,7 @@ impl Clients {
             token: 0,
             renewing: BTreeMap::new(),
             audit: Audit::default(),
+            waits: BTreeMap::new(),
             mute: false,
             deaf: false,
             last_to_node: 0,

@@ -27,6 +27,7 @@ use watchers::Watching;
 
 mod connections;
 pub(crate) mod other_clusters;
+mod waits;
 pub(crate) mod watchers;
 mod workload;
 
@@ -57,6 +58,8 @@ pub(crate) struct Client {
     pub(crate) deadlines: BTreeMap<u64, Moment>,
     /// Calls whose request was sent in a session: by session and id.
     pub(crate) posted: BTreeMap<(u64, u64), u64>,
+    /// The waits that have not ended, by the session's token.
+    waits: BTreeMap<u64, waits::Waiting>,
     pub(crate) habits: CallGenerator,
     /// How many messages it has sent.
     messages: u64,
@@ -148,6 +151,7 @@ impl Clients {
             open: BTreeMap::new(),
             deadlines: BTreeMap::new(),
             posted: BTreeMap::new(),
+            waits: BTreeMap::new(),
             habits,
             messages: 0,
             unknown_outcomes: Vec::new(),
@@ -180,6 +184,7 @@ impl Clients {
         let wall_clock = Some(SINCE_1970 + cluster.now);
         let config = Config { resume, wall_clock, ..client.config.clone() };
         client.session = Session::new(config, Moment(cluster.now));
+        client.waits.clear();
         self.let_be(cluster, id);
         let Some(client) = self.calling.get_mut(&id) else { return };
         let open: Vec<(u64, bool)> =
@@ -223,6 +228,7 @@ impl Clients {
                 Action::Disconnect => self.hang_up(cluster, id),
                 Action::Send(frame) => self.post(cluster, id, frame),
                 Action::Complete { token, outcome } => self.complete(cluster, id, token, outcome),
+                Action::Waited { token, result } => self.waited(cluster, id, token, result),
             }
         }
         let at = self.calling.get(&id).and_then(|client| client.session.wake_at());
@@ -321,6 +327,7 @@ impl Clients {
         client.newest = Some(outcome.clone());
         cluster.observer.tell(now, &Fact::Completed { client: id, call, outcome: &outcome });
         self.cover(cluster, op, &outcome);
+        self.wait_if_needed(cluster, id, op, &outcome);
         let place = usize::try_from(call).unwrap_or(usize::MAX);
         if let Some(operation) = self.history.get_mut(place) {
             operation.ended = Some(now);
@@ -441,6 +448,7 @@ fn seen(op: &Op, success: &Success) -> Option<Sometimes> {
 
 fn refused(op: &Op, code: ErrorCode) -> Option<Sometimes> {
     match (code, op) {
+        (ErrorCode::NotFound, Op::Queue(_)) => Some(Sometimes::ClaimLost),
         (ErrorCode::TooLarge, _) => Some(Sometimes::AppendTooLarge),
         (ErrorCode::BadRequest, Op::Transaction(_)) => Some(Sometimes::TransactionTakenBack),
         (ErrorCode::BadRequest, Op::Increment(_)) => Some(Sometimes::NotANumber),

@@ -99,11 +99,17 @@ impl Clients {
         let generation = calls / (workload.calls_per_key * workload.keys).max(1);
         let large = self.large_put(cluster, id);
         let Some(client) = self.calling.get_mut(&id) else { return };
-        let open = client.open.len() as u64;
         let op = large.unwrap_or_else(|| client.habits.next(&workload, generation));
+        self.submit_if_free(cluster, id, op);
+    }
+
+    /// Makes a call, unless the client has too many open ones, or the same write among them.
+    pub(super) fn submit_if_free(&mut self, cluster: &mut Cluster, id: u64, op: Op) {
+        let Workload { outstanding, deadline_ms, .. } = cluster.plan.workload;
+        let Some(client) = self.calling.get(&id) else { return };
         let twin = client.open.values().any(|(_, other)| op.is_write() && *other == op);
-        if open < workload.outstanding && !twin {
-            self.submit(cluster, id, op, workload.deadline_ms);
+        if (client.open.len() as u64) < outstanding && !twin {
+            self.submit(cluster, id, op, deadline_ms);
         }
     }
 

@@ -348,6 +348,7 @@ impl Cluster {
                 return;
             }
             self.go_wrong_if_due(id, entry);
+            let items = self.items_before(id, entry);
             let Some(process) = &mut self.machine_mut(id).process else { return };
             let result = process.state.apply(entry);
             if entry.index.0.is_multiple_of(corruption_check::stride(entries.len())) {
@@ -365,6 +366,9 @@ impl Cluster {
                 self.observer.sometimes(Sometimes::CameAgain);
             }
             let result_ref = result.as_ref();
+            if let Some(items) = items {
+                self.check_items(id, entry, result_ref, items);
+            }
             let fact = Fact::Applied { node: id, entry, waiter: ticket, result: result_ref, hash };
             self.observer.tell(self.now, &fact);
             if entry.index.0 > self.executed_at.len() as u64 {

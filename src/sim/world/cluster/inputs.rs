@@ -37,11 +37,15 @@ impl Cluster {
         self.step(id, Input::Raft(input));
     }
 
+    /// A node's time of day. It has no skew in a restored store, which takes its revision from it.
+    pub(crate) fn unix_us(&self, id: NodeId) -> u64 {
+        EPOCH_US + self.now + if self.is_restored { 0 } else { id.0 * SKEW_US }
+    }
+
     /// Sets the clocks of a running node's process. Returns the process, and the time to give its
     /// replica.
     pub(crate) fn wind(&mut self, id: NodeId) -> Option<(&mut Process, Moment)> {
-        // Add no skew in a restored store, because it takes its revision from the clock.
-        let unix_us = EPOCH_US + self.now + if self.is_restored { 0 } else { id.0 * SKEW_US };
+        let unix_us = self.unix_us(id);
         let now = self.now;
         let machine = self.machine_mut(id);
         let process = machine.process.as_mut()?;
@@ -123,6 +127,7 @@ impl Cluster {
         }
         self.look_for_wellness(id);
         self.server().tend_watches(id);
+        self.server().check_sleepers(id);
         self.server().tend_relays(id);
         self.server().look_for_room(id);
         if self.machine(id).process.as_ref().is_some_and(|process| !process.dirty) {
@@ -185,6 +190,7 @@ impl Cluster {
                     if leads {
                         self.weigh_proposed(node, &command, is_admitted);
                     }
+                    self.check_due(node, &command);
                     let command = Some(&command);
                     self.observer.tell(now, &Fact::Asked { node, ticket, command, lease: None });
                 }

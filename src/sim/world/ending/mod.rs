@@ -26,6 +26,7 @@ mod priorities;
 pub(super) mod quiet;
 mod recreate;
 mod self_repair;
+mod waiters;
 
 /// The id of the client that probes the cluster at the end.
 pub(crate) const PROBE: u64 = 1_000_000;
@@ -50,6 +51,7 @@ impl World {
         if self.cluster.plan.swarm.freezes_leader {
             self.freeze_leader(&core);
         }
+        self.await_waiters(&core);
         self.await_watches(&core);
         if self.cluster.plan.idle_ms > 0
             && let Some((leader, well)) = self.common_leader(&core)

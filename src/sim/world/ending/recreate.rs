@@ -41,7 +41,8 @@ impl World {
         let mut chance = Chance::stream(self.cluster.plan.seed, "restore", 0, 0);
         if let Some(backup) = backup.filter(|it| it.store().is_known() && chance.percent(40)) {
             let members = membership(self.cluster.plan.nodes);
-            let restored = backup.restored(members, Jump::ToClock);
+            let restored = backup.point_in_time().restored(members, Jump::ToClock);
+            self.cluster.check_restored_items(&backup, &restored);
             self.restore(&restored, &mut chance);
             self.restore(&restored, &mut chance);
         }
@@ -112,8 +113,11 @@ impl World {
             self.cluster.start(id);
         }
         let clients: Vec<u64> = self.clients.calling.keys().copied().collect();
+        // A restored store has the items of earlier calls, whose values must not be drawn again.
+        let has_items = restored.is_some() && self.cluster.plan.workload.queue_percent > 0;
+        let seed = if has_items { seed ^ now } else { !seed };
         for id in clients {
-            let habits = self.clients.habits_of(&self.cluster, !seed, id);
+            let habits = self.clients.habits_of(&self.cluster, seed, id);
             let Some(client) = self.clients.calling.get_mut(&id) else { continue };
             client.habits = habits;
             client.posted.clear();

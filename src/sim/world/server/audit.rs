@@ -14,7 +14,7 @@ pub(super) enum RightsChange {
 }
 
 /// A broken claim, and how it broke.
-pub(super) type Checked = Result<(), (&'static str, String)>;
+pub(crate) type Checked = Result<(), (&'static str, String)>;
 
 /// What the host has seen of one connection. `hello` is left out.
 #[derive(Default)]
@@ -71,7 +71,10 @@ impl Audit {
     ) -> Checked {
         self.owed -= 1;
         let is_early = self.early_reads.extract_if(.., |it| *it == id).count() > 0;
-        if !matches!(result, Ok(Success::Get { .. } | Success::Range { .. })) {
+        if !matches!(
+            result,
+            Ok(Success::Get { .. } | Success::Range { .. } | Success::QueueItems { .. })
+        ) {
             return Ok(());
         }
         require(is_valid, "I29", || format!("answers read {id} of a revoked token"))?;
@@ -112,6 +115,6 @@ impl Audit {
     }
 }
 
-pub(super) fn require(holds: bool, claim: &'static str, what: impl FnOnce() -> String) -> Checked {
+pub(crate) fn require(holds: bool, claim: &'static str, what: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err((claim, what())) }
 }

@@ -310,9 +310,10 @@ impl connection::Host for Host<'_> {
         }
     }
 
-    fn write(&mut self, request: &Request, op: WriteOp, session: Option<SessionId>) -> bool {
+    fn write(&mut self, request: &Request, mut op: WriteOp, session: Option<SessionId>) -> bool {
         let Request { id, acked, .. } = *request;
         self.begin(id);
+        op.set_time(|| self.server.cluster.unix_us(self.node) / 1_000);
         let session = SessionId::or_zero(session);
         let op = match self.server.admit_write(self.conn, self.node, session, request, op) {
             Ok(op) => op,

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `host.rs` | what a connection asks of its node, and a node that lacks room |
 //! | `audit.rs` | checks that a connection keeps to its limits and its rights |
+//! | `waits.rs` | checks the notices of waits |
 //! | `requests.rs` | hands requests to the core's checks, and sends them on |
 //! | `dispatch.rs` | the dispatcher's effects, and the answers from the state |
 //! | `tunnels.rs`, `watches.rs` | the links to the leader; the delivery of events |
@@ -30,6 +31,7 @@ mod dispatch;
 mod host;
 mod requests;
 pub(crate) mod tunnels;
+pub(crate) mod waits;
 mod watches;
 
 /// The cluster as its clients' connections see it.
@@ -66,6 +68,8 @@ pub(crate) struct Conn {
     /// The leases whose renewal waits for a read, by the request's id.
     pub(crate) renewing: BTreeMap<u64, u64>,
     pub(crate) audit: audit::Audit,
+    /// The open waits, by their ids.
+    pub(crate) waits: BTreeMap<u64, waits::OpenWait>,
     /// Whether frames to the node are dropped.
     pub(crate) mute: bool,
     /// Whether frames to the client are dropped.

@@ -7,11 +7,12 @@ use quorate_core::connection::Connection;
 use quorate_core::replica::Shared;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    ErrorCode, Failure, WatchOp, encode_answer, encode_reply, encode_watch_answer,
+    ErrorCode, Failure, WatchOp, encode_answer, encode_notice, encode_reply, encode_watch_answer,
 };
 use quorate_state::watch::{Notice, Notices};
 
 use super::host::Host;
+use super::waits::OpenWait;
 use super::{Message, Server};
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
@@ -32,6 +33,11 @@ impl Server<'_> {
             || !self.cluster.shared(node).is_some_and(Shared::admits_watches)
         {
             return Err(below_watermark(node));
+        }
+        match (op, self.cluster.conns.get_mut(&conn)) {
+            (WatchOp::Wait(wait), Some(known)) => drop(known.waits.insert(id, OpenWait::new(wait))),
+            (WatchOp::End(ended), Some(known)) => drop(known.waits.remove(ended)),
+            _ => {}
         }
         let now = self.cluster.now;
         let machine = self.cluster.machine_mut(node);
@@ -75,10 +81,10 @@ impl Server<'_> {
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
         process.publisher.rest(&mut process.state);
-        if process.status.is_kept_up(local) {
-            let notices = process.publisher.progress(local);
-            self.give(node, notices);
-        }
+        let wakes = process.publisher.recheck_waits(&process.state, local);
+        let progress = process.status.is_kept_up(local).then(|| process.publisher.progress(local));
+        self.give(node, wakes);
+        self.give(node, progress.unwrap_or_default());
     }
 
     pub(crate) fn begin_to_catch_up(&mut self, node: NodeId) {
@@ -127,6 +133,7 @@ impl Server<'_> {
             for (id, notice) in &notices {
                 let noticed = Fact::Noticed { node, connection: conn, id: *id, notice };
                 self.cluster.observer.tell(self.cluster.now, &noticed);
+                self.check_notice(node, conn, *id, notice);
             }
             self.deliver(conn, Message::Noticed(notices));
         }
@@ -210,6 +217,7 @@ impl Host<'_> {
                     self.audit(|audit, now| audit.answered(now, id, &result, true));
                     connection.watch_answered();
                 }
+                Notice::Wait(state) if may_send_events => encode_notice(&mut frame, id, state),
                 Notice::End(failure) => encode_answer(&mut frame, id, &Err(failure)),
                 Notice::Event(event) if may_send_events => {
                     self.audit(|audit, now| audit.sends_event(now));
@@ -217,7 +225,7 @@ impl Host<'_> {
                     events += 1;
                     bytes += event.len();
                 }
-                Notice::Event(_) | Notice::Stream(_) => {}
+                Notice::Event(_) | Notice::Stream(_) | Notice::Wait(_) => {}
             }
         }
         if !frame.is_empty() {

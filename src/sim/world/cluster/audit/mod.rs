@@ -9,15 +9,18 @@
 //! | `read_back.rs` | I54 |
 //! | `../damage.rs` | I56 |
 //! | `../../server/audit.rs` | I57 |
+//! | `queue_items.rs` | I58, I59, I60 |
+//! | `../../server/waits.rs` | I61, I62 |
 
 pub(super) mod checkpoint_schedule;
+pub(crate) mod queue_items;
 mod read_back;
 mod sizes;
 pub(super) mod steady_state;
 pub(crate) mod unanswered_requests;
 
 /// The id and the sentence of each claim that is checked inside the processes.
-pub const AUDITS: [(&str, &str); 6] = [
+pub const AUDITS: [(&str, &str); 11] = [
     (
         "I51",
         "in a healthy cluster, a request needs no retry, and waits only for links, disks, \
@@ -37,4 +40,13 @@ pub const AUDITS: [(&str, &str); 6] = [
         "a connection starts a request only within its window and its room, and does so when it \
          has both; it answers each one that has started before it closes",
     ),
+    (
+        "I58",
+        "an item stays in its queue or in a dead one, also through a restore, until it is removed, \
+         or is acknowledged once by the holder of its claim",
+    ),
+    ("I59", "a put to a queue overwrites no item, even after its counter was set back"),
+    ("I60", "an item is taken neither before its due time, nor while it has a claim"),
+    ("I61", "a waiter is woken only for a ready item, its own turn, or the end of its place"),
+    ("I62", "no waiter sleeps at a node that has a ready item for it, or knows of its turn"),
 ];

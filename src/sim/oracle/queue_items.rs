@@ -1,0 +1,144 @@
+//! Reads the items of queues from their keys, as `docs/design/queues.md` describes those. It scans
+//! the keys each time, and shares no code with the nodes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_protocol::wire::client::{
+    ItemState, KeyValue, QueueCounts, QueueItem, QueueItems, Queues,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The prefix of all keys of queues.
+pub(crate) const PREFIX: &str = "queue/";
+
+const LOST_CLAIM: &str = "the claim ended without an acknowledgement";
+
+/// A store's entries by their keys.
+pub(crate) type Keys = BTreeMap<Bytes, KeyValue>;
+
+/// An item of some queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Item {
+    pub(crate) queue: String,
+    pub(crate) value: Bytes,
+    /// What a reply says about it, apart from the value.
+    pub(crate) told: QueueItem,
+    /// The key that has the value.
+    pub(super) key: Bytes,
+    /// How many claims in a row have simply ended.
+    pub(super) lost_claims: u64,
+}
+
+impl Item {
+    /// An item that was just put, for a check that needs no key.
+    pub(crate) fn new(queue: &str, value: &Bytes, told: &QueueItem) -> Self {
+        let key = Bytes::new();
+        Self {
+            queue: queue.to_owned(),
+            value: value.clone(),
+            told: told.clone(),
+            key,
+            lost_claims: 0,
+        }
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Note {
+    pub(super) attempts: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) error: Option<String>,
+}
+
+/// A key of an item. `part` is empty, or begins with a slash.
+pub(super) fn key_of(queue: &str, number: u64, part: &str) -> Bytes {
+    format!("{PREFIX}{queue}/{number:019}{part}").into()
+}
+
+/// The items of all queues, by queue and number. No workload gives an item a second key.
+pub(crate) fn items(keys: &Keys) -> Vec<Item> {
+    let entries = keys.range(Bytes::from(PREFIX)..).map(|(_, entry)| entry);
+    let entries = entries.take_while(|entry| entry.key.starts_with(PREFIX.as_bytes()));
+    entries.filter_map(|entry| item(keys, entry)).collect()
+}
+
+fn item(keys: &Keys, entry: &KeyValue) -> Option<Item> {
+    let path = str::from_utf8(&entry.key).ok()?.strip_prefix(PREFIX)?;
+    let (path, due) = path.split_once("/due-").unwrap_or((path, "0"));
+    let (queue, digits) = path.rsplit_once('/')?;
+    let number = digits.parse().ok()?;
+    let due_ms = due.parse().ok()?;
+    let part = |name| keys.get(&key_of(queue, number, name));
+    let claim = part("/taker");
+    let state = match claim {
+        _ if due_ms > 0 => ItemState::Delayed,
+        Some(_) => ItemState::Taken,
+        None => ItemState::Ready,
+    };
+    let note: Note = json(part("/note")).unwrap_or_default();
+    let claims = entry.version - 1;
+    let lost_claims = claims.saturating_sub(claim.is_some().into());
+    let told = QueueItem {
+        number,
+        state,
+        attempts: note.attempts + claims,
+        due_ms,
+        fence: claim.map_or(0, |claim| claim.create_revision),
+        lease: claim.map_or(0, |claim| claim.lease),
+        error: if lost_claims > 0 { Some(LOST_CLAIM.to_owned()) } else { note.error },
+        origin: json(part("/origin")),
+        value: None,
+    };
+    let KeyValue { key, value, .. } = entry.clone();
+    Some(Item { queue: queue.to_owned(), value, told, key, lost_claims })
+}
+
+fn json<T: DeserializeOwned>(entry: Option<&KeyValue>) -> Option<T> {
+    serde_json::from_slice(&entry?.value).ok()
+}
+
+/// The rows of `queues`, without the times since which items are ready. They fit in one page.
+pub(super) fn counts(keys: &Keys, asked: &Queues) -> Vec<QueueCounts> {
+    let all = items(keys);
+    let mut names: Vec<&String> = match asked {
+        Queues::Named(name) => vec![name],
+        Queues::Page { prefix, after } => {
+            let is_asked =
+                |name: &&String| name.starts_with(prefix) && Some(*name) > after.as_ref();
+            all.iter().map(|item| &item.queue).filter(is_asked).collect()
+        }
+    };
+    names.sort();
+    names.dedup();
+    let row = |name: &String| {
+        let count = |counts: &dyn Fn(&QueueItem) -> bool| {
+            all.iter().filter(|item| item.queue == *name && counts(&item.told)).count() as u64
+        };
+        QueueCounts {
+            name: name.clone(),
+            ready: count(&|it| it.state == ItemState::Ready),
+            taken: count(&|it| it.state == ItemState::Taken),
+            delayed: count(&|it| it.state == ItemState::Delayed),
+            dead: count(&|it| name.ends_with("/dead") || it.origin.is_some()),
+            ready_since_ms: 0,
+        }
+    };
+    names.into_iter().map(row).collect()
+}
+
+/// The result of `queue_items`, and whether more follow.
+pub(super) fn page(keys: &Keys, asked: &QueueItems) -> (Vec<QueueItem>, bool) {
+    let is_asked = |item: &Item| {
+        item.queue == asked.queue
+            && item.told.number > asked.after
+            && asked.state.is_none_or(|state| state == item.told.state)
+    };
+    let told = |item: Item| QueueItem { value: asked.values.then_some(item.value), ..item.told };
+    let mut found: Vec<QueueItem> = items(keys).into_iter().filter(is_asked).map(told).collect();
+    let limit = usize::try_from(asked.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    let more = found.len() > limit;
+    found.truncate(limit);
+    (found, more)
+}
