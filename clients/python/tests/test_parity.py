@@ -64,7 +64,7 @@ def test_a_blocking_election_queue_and_view(endpoints):
         with election.campaign("me") as leading:
             assert [next(leaders)] == election.candidates()
             assert election.leader().fence == leading.fence
-        queue = db.queue("jobs")
+        queue = db.queue("jobs", retry_delay=0)
         number = queue.put("[1]")
         with queue.take() as item:
             assert item.number == number
