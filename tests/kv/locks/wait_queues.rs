@@ -78,12 +78,14 @@ async fn stored_places_without_a_lease_last_only_as_long_as_their_owner() {
 }
 
 #[tokio::test]
-async fn a_queue_with_a_negative_counter_takes_no_item() {
+async fn a_negative_counter_makes_a_put_replace_no_item() {
     let cluster = cluster(1);
     let client = cluster.client().await;
+    let queue = client.queue("mail");
+    queue.put("first").await.unwrap();
     client.put("queue/mail", "-5").await.unwrap();
-    let error = client.queue("mail").put("x").await.unwrap_err();
-    assert!(error.to_string().contains("queue/mail is negative"), "{error}");
+    assert_eq!(queue.put("second").await.unwrap(), 2);
+    assert_eq!(queue.count().await.unwrap(), (2, 0));
 }
 
 #[tokio::test]
