@@ -76,7 +76,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "cda45c6359d7a15c 3d1c1a2fa1c3eb06"
+        "268555687d7cf976 1e9c43598f06e0cd"
     );
 }
 
