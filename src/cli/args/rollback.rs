@@ -39,9 +39,10 @@ pub struct RollbackArgs {
     #[arg(long, groups = ["source", "plan"], value_name = "PLAN")]
     pub undo: Option<PathBuf>,
     /// Only bring back deleted keys, and leave all others as they are
-    #[arg(long, conflicts_with = "force")]
+    #[arg(long)]
     pub missing_only: bool,
-    /// Also change keys that have a lease, or were deleted and written again; allow removing all keys
+    /// Also change keys that have a lease, or were deleted and written again; allow removing all keys.
+    /// With --missing-only, give new numbers to items of queues whose own are in use
     #[arg(long)]
     pub force: bool,
     /// List every key that would change, and write nothing

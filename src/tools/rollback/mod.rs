@@ -10,6 +10,7 @@ use std::time::Duration;
 use quorate_backup::BackupInput;
 use quorate_client::{Builder, KeyValue, Limits};
 
+use self::missing_items::HeldItem;
 use self::plan::{Leases, Planner};
 use self::plan_file::Writer;
 use crate::backup_entries::each_entry;
@@ -24,6 +25,7 @@ pub use self::plan_folder::Folder;
 pub use self::selection::Wanted;
 pub use self::write::Written;
 
+mod missing_items;
 mod plan;
 mod plan_file;
 mod plan_folder;
@@ -165,7 +167,9 @@ impl<'a> Rollback<'a> {
         block_on(async {
             let client = self.builder.clone().sessionless(true).connect().await?;
             let plan = Writer::new(plan, &folder, &head)?;
-            let planner = Planner { options: self.options, leases: Leases::new(&client), plan };
+            let leases = Leases::new(&client);
+            let planner =
+                Planner { options: self.options, leases, plan, item: HeldItem::default() };
             planner.compare(earlier, head.wanted.entries(&client, 0)).await
         })
     }

@@ -9,6 +9,7 @@ use quorate_state::kv::WaitQueueKind;
 use serde::{Deserialize, Serialize};
 
 use super::Options;
+use super::missing_items::HeldItem;
 use super::plan_file::{Reader, Writer};
 use super::selection::Entries;
 use crate::Error;
@@ -34,6 +35,8 @@ pub enum Action {
     KeepLeased,
     /// Put on a live lease since: left alone without `--force`.
     KeepTaken,
+    /// A deleted item of a queue, whose number another item has now: left alone without `--force`.
+    KeepDisplaced,
 }
 
 impl Action {
@@ -44,7 +47,10 @@ impl Action {
 
     /// Whether the key is left alone because somebody else has written it.
     pub fn is_conflict(self) -> bool {
-        matches!(self, Self::KeepRewritten | Self::KeepChanged | Self::KeepTaken)
+        matches!(
+            self,
+            Self::KeepRewritten | Self::KeepChanged | Self::KeepTaken | Self::KeepDisplaced
+        )
     }
 
     /// Its name in JSON, and what it means.
@@ -61,6 +67,10 @@ impl Action {
             Self::KeepLock => ("lock", "part of a lock or an election: left alone"),
             Self::KeepLeased => ("leased", "held by a live lease: left alone without --force"),
             Self::KeepTaken => ("taken", "put on a live lease since: left alone without --force"),
+            Self::KeepDisplaced => (
+                "displaced",
+                "of items whose numbers other items have now: --force brings them back with new numbers",
+            ),
         }
     }
 }
@@ -125,6 +135,7 @@ pub(super) struct Planner<'a> {
     pub(super) options: &'a Options,
     pub(super) leases: Leases<'a>,
     pub(super) plan: Writer<'a>,
+    pub(super) item: HeldItem,
 }
 
 impl Planner<'_> {
@@ -155,6 +166,7 @@ impl Planner<'_> {
         while let Some(entry) = current.next(None).await? {
             self.created(entry).await?;
         }
+        self.finish_item().await?;
         self.plan.finish()
     }
 
@@ -168,6 +180,29 @@ impl Planner<'_> {
     }
 
     async fn roll_back(&mut self, change: Change) -> Result<(), Error> {
+        if !self.options.missing_only {
+            return self.decide(change).await;
+        }
+        if self.item.ends_before(&change.key) {
+            self.finish_item().await?;
+        }
+        match self.item.hold(change) {
+            Some(ordinary) => self.decide(ordinary).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn finish_item(&mut self) -> Result<(), Error> {
+        for change in self.item.take_missing(self.options.force) {
+            match change.action {
+                Action::KeepDisplaced => self.add(change).await?,
+                _ => self.decide(change).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn decide(&mut self, change: Change) -> Result<(), Error> {
         let Options { missing_only, force, .. } = *self.options;
         let is_place =
             |it: &Version| WaitQueueKind::of(&change.key, LeaseId::new(it.lease)).is_some();

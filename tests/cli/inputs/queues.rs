@@ -160,3 +160,28 @@ async fn a_delay_outlasts_revoked_leases_a_rollback_and_a_restore() {
     assert_eq!(returned.await.value(), "now");
     assert_eq!(delayed["items"][0]["due_ms"], queue.items().await.unwrap()[0].due_ms);
 }
+
+#[tokio::test]
+async fn a_rollback_of_missing_keys_ends_no_delay_and_drops_no_item_silently() {
+    let shell = Shell::new();
+    let queue = shell.queue().await.retry_delay(LONG);
+    shell.ok("for n in a b c; do quorate queue put mails $n; done");
+    let revision = shell.json("put mark 1")["revision"].take();
+    let rollback = format!(
+        "XDG_STATE_HOME=$PWD quorate rollback --prefix queue/ --to {revision} --missing-only --yes"
+    );
+    queue.take().await.unwrap().fail("later").await.unwrap();
+    shell.ok(&rollback);
+    assert_eq!(shell.ok("quorate queue count mails"), "2 ready, 0 taken, 1 delayed, 0 dead\n");
+
+    shell.ok("quorate del --prefix queue/ --yes; quorate queue put mails new");
+    let left = shell.run(&rollback);
+    assert_eq!(left.status.code(), Some(1), "the item `a` has lost its number");
+    assert_eq!(shell.ok("quorate queue count mails"), "3 ready, 0 taken, 0 delayed, 0 dead\n");
+    shell.ok(&format!("{rollback} --force"));
+    for expected in ["new", "b", "c", "a"] {
+        let item = queue.take().await.unwrap();
+        assert_eq!(item.value(), expected);
+        item.acknowledge().await.unwrap();
+    }
+}
