@@ -389,11 +389,11 @@ impl QueueRun<'_, '_> {
     /// back. A key that cannot be the counter is left alone.
     fn next_number(&mut self) -> Result<u64, Failure> {
         let data = self.run.data();
-        let key = QueueKey::counter(self.queue);
-        let is_of_outer_queue = QueueKey::parse(&key)
-            .is_some_and(|outer| data.map().get(&QueueKey::counter(outer.queue)).is_some());
+        // The usual counter of a name such as `a/0000000000000000001` would be an item of `a`.
+        let key = Some(QueueKey::counter(self.queue))
+            .filter(|key| QueueKey::parse(key).is_none())
+            .unwrap_or_else(|| QueueKey::folder(self.queue));
         let counter = match data.checks().checked(&key, false) {
-            _ if is_of_outer_queue => None,
             None => Some(0),
             Some(item) => item.value.as_small().and_then(parse_number).filter(|it| *it < i64::MAX),
         };

@@ -144,8 +144,9 @@ fn no_put_overwrites_an_item_whatever_the_counter_is() {
 }
 
 #[test]
-fn the_counter_of_a_nested_queue_overwrites_no_item() {
+fn the_counter_of_a_nested_queue_is_no_item_and_overwrites_none() {
     let nested = on("q/0000000000000000001", QueueAction::Put { value: bytes("x"), delay_ms: 0 });
+    assert_eq!(Replica::after([nested.clone()]).drain(), [""; 0]);
     assert_eq!(Replica::after([add("0"), nested]).drain(), ["0"]);
 }
 
