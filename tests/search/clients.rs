@@ -210,7 +210,7 @@ impl Clients {
 
     async fn wait_to_read(&self) {
         if self.have_stopped_reading() {
-            pending().await
+            pending::<()>().await;
         }
     }
 
