@@ -129,6 +129,7 @@ impl Clients {
             renewing: BTreeMap::new(),
             audit: Audit::default(),
             waits: BTreeMap::new(),
+            is_closed: false,
             mute: false,
             deaf: false,
             last_to_node: 0,

@@ -377,6 +377,7 @@ impl connection::Host for Host<'_> {
             cluster.observer.sometimes(Sometimes::RevokedTokenRefused);
         }
         let Some(known) = cluster.conns.get_mut(&self.conn) else { return };
+        known.is_closed = true;
         known.mute = true;
         let after_answers = known.last_to_client.max(cluster.now) + 1;
         cluster.queue.push(after_answers, Event::Lost { conn: self.conn });

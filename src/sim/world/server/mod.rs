@@ -70,6 +70,8 @@ pub(crate) struct Conn {
     pub(crate) audit: audit::Audit,
     /// The open waits, by their ids.
     pub(crate) waits: BTreeMap<u64, waits::OpenWait>,
+    /// Whether the node has closed the socket.
+    pub(crate) is_closed: bool,
     /// Whether frames to the node are dropped.
     pub(crate) mute: bool,
     /// Whether frames to the client are dropped.

@@ -196,6 +196,10 @@ impl Host<'_> {
         notices: Vec<(u64, Notice)>,
     ) {
         let conn = self.conn;
+        // The watches outlast a closed socket for a moment.
+        if self.server.cluster.conns.get(&conn).is_some_and(|known| known.is_closed) {
+            return;
+        }
         let may_send_events = connection.may_send_events(self);
         let mut frame = BytesMut::new();
         let store = self.server.cluster.store_of(self.node);
