@@ -39,6 +39,8 @@ const ignore = () => {};
 
 export class Call {
   id = 0;
+  /** How often it was sent to a node. */
+  attempts = 0;
   /** An earlier attempt may have been executed. */
   inDoubt = false;
   /** Later writes are not sent until this read is answered. */

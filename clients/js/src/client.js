@@ -18,6 +18,7 @@ import { transact } from "./results.js";
 import { Store } from "./store.js";
 import { stream, withStart } from "./stream.js";
 import { checkCount, refuseExtraArguments } from "./strict.js";
+import { tracer } from "./tracer.js";
 import { checkTtl } from "./ttl.js";
 import { Txn, isTxn, optionsWithoutTxn } from "./txn.js";
 import { View } from "./view.js";
@@ -60,6 +61,7 @@ export class Client extends Store {
     const opened = openSession(endpoints, settings);
     super(opened);
     this.#session = opened.session;
+    this.#session.tracer = tracer;
     this.#security = opened.security;
     this.#isSessionless = opened.sessionless;
     const { route, session, dialNode, log, warn } = opened;

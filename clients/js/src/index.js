@@ -14,6 +14,7 @@ export { View } from "./view.js";
 export { Entry } from "./wire.js";
 
 /** @typedef {import("./wire.js").Arguments} Arguments */
+/** @typedef {import("./tracer.js").CallTrace} CallTrace */
 /** @typedef {import("./watch.js").Change} Change */
 /** @typedef {import("./watch.js").Changes} Changes */
 /** @typedef {import("./txn.js").Committed} Committed */

@@ -10,7 +10,7 @@ const subjects = new WeakMap();
 /**
  * Makes a later loss of the lease a warning.
  * @param {Lease} lease
- * @param {string} subject such as `lock "nightly"`
+ * @param {string} subject such as `lock "report"`
  */
 export function warnOfLoss(lease, subject) {
   subjects.set(lease, subject);

@@ -105,6 +105,7 @@ export class Outbox {
    */
   dispatch(call) {
     this.inFlight.add(call);
+    call.attempts += 1;
     if (!call.isRenewal) this.#ordinary += 1;
     if (call.isWrite) this.#bytes += call.op.length;
     if (this.#retries.delete(call)) return call;

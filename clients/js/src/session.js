@@ -27,6 +27,7 @@ import { onAbort, sleep } from "./waiting.js";
  * @import { Route } from "./route.js"
  * @import { Dial, Dialer, Socket } from "./socket.js"
  * @import { Tokens } from "./tokens.js"
+ * @import { Tracer } from "./tracer.js"
  * @import { Arguments } from "./wire.js"
  */
 /** @typedef {"connecting" | "connected" | "closed"} State */
@@ -42,6 +43,8 @@ export class Session {
   connection = new AbortController();
   /** @type {Blocks | undefined} */
   blocks;
+  /** @type {Tracer | undefined} Unset in the nodes' web page. */
+  tracer;
   #route;
   #selector;
   #dialer;
@@ -112,6 +115,21 @@ export class Session {
    * @param {boolean} [isBarrier] whether later writes wait for the answer
    */
   call(name, args, deadline, signal, isBarrier = false) {
+    const { tracer } = this;
+    if (!tracer?.covers(name)) return this.#add(name, args, deadline, signal, isBarrier).answer;
+    // A closure would cost every call an allocation.
+    const submit = this.#add.bind(this, name, args, deadline, signal, isBarrier);
+    return tracer.trace(name, signal, submit).answer;
+  }
+
+  /**
+   * Makes a call that is not traced.
+   * @param {string} name
+   * @param {Arguments} args
+   * @param {number} deadline
+   * @param {AbortSignal} [signal]
+   */
+  #add(name, args, deadline, signal, isBarrier = false) {
     signal?.throwIfAborted();
     if (!(deadline > 0)) {
       throw new RangeError(`a deadline must be a positive number of milliseconds, not ${deadline}`);
@@ -130,7 +148,7 @@ export class Session {
       });
     }
     this.#latestDeadline.add(call);
-    return call.answer;
+    return call;
   }
 
   /**
@@ -171,7 +189,7 @@ export class Session {
 
   /** Without a `bye`, the session expires by itself. */
   async #sayBye() {
-    const bye = () => this.call("bye", {}, BYE_DEADLINE_MS).catch(() => {});
+    const bye = () => this.#add("bye", {}, BYE_DEADLINE_MS).answer.catch(() => {});
     if (await bye()) return;
     // A backlog must keep neither the session nor its locks alive.
     const backlog = this.#calls.all().filter(({ id, name }) => !id && name !== "lease_revoke");
@@ -293,7 +311,8 @@ export class Session {
     const probes = new Probes(socket, this.#selector, this.scout, dial, signal);
     this.#moveToBetterNode(probes, signal);
     this.#rotation.follow(dial, socket.address, signal);
-    this.scout.refresh(socket, async () => this.call("members", {}, Infinity, signal), signal);
+    const listMembers = async () => this.#add("members", {}, Infinity, signal).answer;
+    this.scout.refresh(socket, listMembers, signal);
     while (this.state !== "closed") {
       exchange.flush();
       await exchange.receive();

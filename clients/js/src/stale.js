@@ -150,6 +150,7 @@ export class StaleReads {
     if (!this.#isBetter(this.#socket) || this.#pending.size >= this.#calls.window) return false;
     this.#lastId += 1;
     this.#pending.set(this.#lastId, call);
+    call.attempts += 1;
     this.#socket.send([{ id: this.#lastId, op: call.op }]);
     return true;
   }

@@ -21,6 +21,7 @@ from .lock import Lock
 from .registration import Registration
 from .session import State
 from .streams import Follow, Watch
+from .tracing import CallReport
 from .txn import Committed, Txn
 from .view import View
 from .watch import Change
@@ -28,6 +29,7 @@ from .wire import Data, Entry
 from .work_queue import Counts, Item, ListedItem, Queue, Queued
 
 __all__ = [
+    "CallReport",
     "Candidate",
     "Change",
     "Client",

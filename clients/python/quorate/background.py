@@ -16,9 +16,9 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import Callable, Coroutine
+from contextvars import copy_context
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from .blocks import BLOCKS
 from .client import Client
 from .dropping import disconnect
 from .errors import CLOSED, NotExecuted, Unknown, closed
@@ -83,12 +83,13 @@ class Job(Generic[T]):
         self.ended = new_signal()
         self._work = work
         self._undo = undo
-        self._blocks = BLOCKS.get()
+        self._context = copy_context()
+        """The caller's, with its locks and its current span."""
         self._task: asyncio.Task[T] | None = None
 
     def start(self) -> None:
         """Start the work. This runs on the background thread."""
-        self._task = asyncio.create_task(self._run())
+        self._task = self._context.run(asyncio.create_task, self._run())
         self._task.add_done_callback(self._on_done)
 
     def result(self, gone: Callable[[], NotExecuted]) -> T:
@@ -111,8 +112,6 @@ class Job(Generic[T]):
             await self._undo(self._task.result())
 
     async def _run(self) -> T:
-        # The task has the context of whichever thread woke the event loop.
-        BLOCKS.set(self._blocks)
         try:
             return await self._work
         except asyncio.CancelledError as cancelled:

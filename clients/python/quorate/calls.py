@@ -109,6 +109,8 @@ class Call:
     """Later writes wait for this read, which they could otherwise overtake."""
     session: int = 0
     id: int = 0
+    attempts: int = 0
+    """How often it was sent to a node."""
     in_doubt: bool = False
     """An earlier attempt may have been executed."""
     result: Result | None = None
@@ -314,6 +316,7 @@ class Calls:
     def _mark_sent(self, call: Call) -> None:
         self._sent[call.id] = call
         self._owed[call.id] = call
+        call.attempts += 1
         if call.is_write:
             self._sent_writes[call.id] = None
             self._refused.discard(call.id)

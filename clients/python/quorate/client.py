@@ -33,6 +33,7 @@ from .session import Session, State
 from .settings import Settings
 from .streams import Follow, Watch
 from .tasks import CLEANUP_SECONDS, Resources, poll
+from .tracing import Hook, Trace, check_hook
 from .transport import FileName, Trust
 from .txn import Committed, Txn, notify_steps, only_if, put_arguments, with_ttl
 from .view import View
@@ -78,10 +79,12 @@ class Client:
         sessionless: bool = False,
         relay: bool | None = None,
         home: Home | None = None,
+        on_call: Hook | None = None,
     ) -> None:
         tokens = token if isinstance(token, TokenSource) else TokenSource(token)
         route = Route(endpoints, tls, home)
         self._deadline = deadline
+        self._on_call = on_call
         self._resources = Resources()
         session = Session(
             route, tokens.current, on_state, sessionless, self._resources.is_busy, relay
@@ -101,9 +104,11 @@ class Client:
         self, name: str, arguments: Arguments, deadline: Duration | None = None
     ) -> dict[str, Any]:
         """Send any operation of docs/reference/protocol.md, and return its `ok` map."""
-        return await self._session.call(
-            name, arguments, self._deadline if deadline is None else as_seconds(deadline)
-        )
+        limit = self._deadline if deadline is None else as_seconds(deadline)
+        if self._on_call is None:
+            return await self._session.call(name, arguments, limit)
+        with Trace(self._on_call, name) as trace:
+            return await self._session.call(name, arguments, limit, trace)
 
     async def _transact(self, transaction: Arguments) -> Result:
         try:
@@ -368,7 +373,7 @@ class Client:
         holder: Value | None = None,
         wait: Duration | None = None,
     ) -> Lock:
-        """Return a lock, for `async with db.lock("nightly") as lock`.
+        """Return a lock, for `async with db.lock("report") as lock`.
 
         `ttl` is how many seconds others wait for a holder that died.
         `wait` limits the seconds until `TimeoutError`. With 0 the lock is taken only if it is free.
@@ -484,6 +489,7 @@ def connect(
     relay: bool | None = None,
     learn_members: bool = True,
     on_state: Callable[[State], None] | None = None,
+    on_call: Hook | None = None,
 ) -> Connecting:
     """Connect to a cluster, given the `host:port` of one or more of its nodes.
 
@@ -502,10 +508,12 @@ def connect(
     `relay` lets a follower serve this client always, or never. By default it does if that helps.
     `learn_members` lets the client turn to the other members when all its endpoints fail.
     `on_state` is called with `connecting`, `connected` or `closed`.
+    `on_call` is called with a `CallReport` at the end of each call, in the caller's context.
 
     >>> async with quorate.connect("127.0.0.1:7101,127.0.0.1:7102") as db:
     ...     await db.put("config/limit", "10")
     """
+    check_hook(on_call)
     settings = Settings(endpoints, token, token_file, ca, cert, cert_key, cluster)
     seconds = as_seconds(deadline)
     found = settings.addresses
@@ -514,7 +522,7 @@ def connect(
     # A forked child's client shares this object, and so keeps the cluster's name.
     home = Home(settings.cluster, found, tls, seconds, learn_members)
     return Connecting(
-        lambda: Client(found, seconds, tokens, tls, on_state, sessionless, relay, home),
+        lambda: Client(found, seconds, tokens, tls, on_state, sessionless, relay, home, on_call),
         seconds,
         lazy,
     )

@@ -16,6 +16,7 @@ from .errors import ClaimGone, NotExecuted, QuorateError, Unknown, is_temporary
 from .lease import RELEASE_SECONDS, Lease
 from .line import NO_REVISION, not_held
 from .tasks import REVOKING
+from .tracing import Trace
 from .transport import log
 from .txn import ClaimStep, Committed, Txn
 from .wire import Arguments, Result
@@ -195,13 +196,16 @@ class Item:
         self._has_ended = True
         # There is no deadline: a claim does not expire in an outage.
         request = {**self._claim, **arguments}
-        answer = self._client._session.post("queue_give_back", request, math.inf)
+        client = self._client
+        trace = None if client._on_call is None else Trace(client._on_call, "queue_give_back")
+        answer = client._session.post("queue_give_back", request, math.inf, trace=trace)
         lease._end_with_claim()
-        self._giving_back = self._client._resources.spawn(self._given_back(answer), REVOKING)
+        self._giving_back = client._resources.spawn(self._given_back(answer, trace), REVOKING)
 
-    async def _given_back(self, answer: asyncio.Future[Result]) -> None:
+    async def _given_back(self, answer: asyncio.Future[Result], trace: Trace | None) -> None:
         try:
-            self._warn_if_dead(await answer)
+            with trace or contextlib.nullcontext():
+                self._warn_if_dead(await answer)
         except ClaimGone:
             self._lease._report_loss()
         except QuorateError as error:

@@ -84,7 +84,7 @@ class Hold:
 class Lock:
     """A fair lock with a name, shared with the clients of all other languages.
 
-    >>> async with db.lock("nightly") as lock:
+    >>> async with db.lock("report") as lock:
     ...     await lock.transaction(Txn().put("report", "done"))
 
     If the lock is lost, the block is cancelled and raises `Lost`, as do its further writes.

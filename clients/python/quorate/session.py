@@ -30,6 +30,7 @@ from .secret import Token
 from .selector import Selector
 from .stale import StaleReads
 from .tasks import CLEANUP_SECONDS, ignore_outcome, poll, race
+from .tracing import Trace
 from .transport import CHECK_SECONDS, CannotDialError, Socket, explain, log
 from .waits import Wait
 from .wire import Arguments, Result, leader_in
@@ -120,11 +121,15 @@ class Session(Calls):
             with contextlib.suppress(RuntimeError):  # The loop has closed.
                 self._loop.call_soon_threadsafe(callback)
 
-    async def call(self, name: str, arguments: Arguments, deadline: float) -> Result:
+    async def call(
+        self, name: str, arguments: Arguments, deadline: float, trace: Trace | None = None
+    ) -> Result:
         """Send a request, and wait at most `deadline` seconds for its answer."""
         self.check_usable()
         answer: asyncio.Future[Result] = self._loop.create_future()
         call = self.new_call(name, arguments, answer, deadline)
+        if trace:
+            trace.call = call
         self.submit(call)
         try:
             return await answer
@@ -133,11 +138,18 @@ class Session(Calls):
             raise
 
     def post(
-        self, name: str, arguments: Arguments, deadline: float, is_barrier: bool = False
+        self,
+        name: str,
+        arguments: Arguments,
+        deadline: float,
+        is_barrier: bool = False,
+        trace: Trace | None = None,
     ) -> asyncio.Future[Result]:
         """Queue a request at once. Its answer need not be awaited."""
         answer: asyncio.Future[Result] = self._loop.create_future()
         call = self.new_call(name, arguments, answer, deadline)
+        if trace:
+            trace.call = call
         call.is_barrier = is_barrier
         answer.add_done_callback(ignore_outcome)
         answer.add_done_callback(lambda _: answer.cancelled() and self.abandon(call))

@@ -82,6 +82,7 @@ class StaleReads:
             return False
         self._last_id += 1
         self.pending[self._last_id] = call
+        call.attempts += 1
         socket.send_now(bytearray(request(self._last_id, call.encoded, 0)))
         return True
 

@@ -12,6 +12,7 @@ After a fork, the child opens its own connection at its first call.
 
 from ..composed import Spent
 from ..errors import Lost, NotExecuted, Unknown
+from ..tracing import CallReport
 from ..txn import Committed, Txn
 from ..watch import Change
 from ..wire import Entry
@@ -23,6 +24,7 @@ from .streams import Follow, Leaders, View, Watch
 from .work_queue import Item, Queue
 
 __all__ = [
+    "CallReport",
     "Change",
     "Client",
     "Committed",

@@ -17,6 +17,7 @@ from ..dropping import Lifetime
 from ..errors import Unknown
 from ..retries import retries_of
 from ..session import State
+from ..tracing import Hook
 from ..transport import FileName
 from ..txn import Committed, Txn
 from ..wire import Data, Entry, KeysToDelete, Name, Value, as_bytes, as_name, as_value
@@ -218,7 +219,7 @@ class Client:
         holder: Value | None = None,
         wait: Duration | None = None,
     ) -> Lock:
-        """Return a lock, for `with db.lock("nightly") as lock`. See `quorate.Client.lock`."""
+        """Return a lock, for `with db.lock("report") as lock`. See `quorate.Client.lock`."""
         label = None if holder is None else as_value(holder)
         text = as_name(name)
         return Lock(self, lambda: self._client.lock(text, ttl=ttl, holder=label, wait=wait))
@@ -290,6 +291,7 @@ def connect(
     relay: bool | None = None,
     learn_members: bool = True,
     on_state: Callable[[State], None] | None = None,
+    on_call: Hook | None = None,
 ) -> Client:
     """Connect to a cluster. See `quorate.connect`. `on_state` runs on the background thread."""
     connecting = asynchronous.connect(
@@ -305,6 +307,7 @@ def connect(
         relay=relay,
         learn_members=learn_members,
         on_state=on_state,
+        on_call=on_call,
     )
     seconds = as_seconds(deadline)
     lifetime = Lifetime()

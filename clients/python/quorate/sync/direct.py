@@ -18,6 +18,7 @@ from ..dropping import Lifetime
 from ..errors import NotExecuted, QuorateError, Unknown
 from ..tasks import CLEANUP_SECONDS
 from ..threads import new_signal
+from ..tracing import Trace
 from ..wire import Arguments, Result
 
 T = TypeVar("T")
@@ -85,13 +86,21 @@ class DirectClient(Client):
         self._background = background
         self._session = background.client._session
         self._deadline = deadline
+        self._on_call = background.client._on_call
 
     async def call(
         self, name: str, arguments: Arguments, deadline: Duration | None = None
     ) -> Result:
         """Send a request, and block until it has ended."""
         limit = self._deadline if deadline is None else as_seconds(deadline)
-        answer = BlockingAnswer(self._background, name, arguments, limit)
+        if self._on_call is None:
+            return self._wait_for(BlockingAnswer(self._background, name, arguments, limit))
+        with Trace(self._on_call, name) as trace:
+            answer = BlockingAnswer(self._background, name, arguments, limit)
+            trace.call = answer.call
+            return self._wait_for(answer)
+
+    def _wait_for(self, answer: BlockingAnswer) -> Result:
         try:
             self._submit(answer.call)
             return answer.wait()
