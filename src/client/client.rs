@@ -26,6 +26,7 @@ use crate::last_resort::LastResort;
 use crate::link::Credentials;
 use crate::renewal::Spare;
 use crate::runtime::Home;
+use crate::trace::Trace;
 use crate::translations::Translations;
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
@@ -353,28 +354,35 @@ impl Client {
         let deadline = Instant::now() + self.deadline();
         let session = *session;
         let id = *id;
-        let reply = Reply::one(reply);
+        let trace = Trace::begin("resolve");
+        let reply = Reply::one(reply, &trace);
         let asked =
             Command::Resolve { session, id, deadline, reply, blocks: Block::of_caller(self) };
         let translate = self.shared.translations.of(id);
-        self.commands.send(asked).await.map_err(|_| stopped(true))?;
-        outcome.await.map_or_else(|_| Err(stopped(true)), result).map(translate)
+        let refusal = self.commands.send(asked).await.err().map(|_| stopped(true));
+        Pending { outcome, refusal, has_effect: true, trace }.await.map(translate)
     }
 
     /// Like [`Client::call`], but starts the operation at once, so that you can submit many and
     /// then await them. Dropping the future does not cancel the operation.
     #[must_use = "await the future to get the outcome"]
     pub fn submit(&self, op: Op, deadline: Option<Duration>) -> Pending {
+        let trace = Trace::begin(op.name());
+        self.submit_with(op, deadline, trace)
+    }
+
+    pub(crate) fn submit_with(&self, op: Op, deadline: Option<Duration>, trace: Trace) -> Pending {
         let (reply, outcome) = oneshot::channel();
         let has_effect = op.has_effect();
-        let refusal = self.send(op, deadline, Reply::one(reply)).err().map(|(_, error)| error);
-        Pending { outcome, refusal, has_effect }
+        let reply = Reply::one(reply, &trace);
+        let refusal = self.send(op, deadline, reply).err().map(|(_, error)| error);
+        Pending { outcome, refusal, has_effect, trace }
     }
 
     /// Like [`Client::submit`], but appends the outcome to a queue, identified by `tag`. Each
     /// submitted call appears in the queue exactly once.
     pub fn submit_to(&self, outcomes: &Outcomes, tag: u64, op: Op, deadline: Option<Duration>) {
-        let reply = outcomes.reply(tag, op.has_effect());
+        let reply = outcomes.reply(tag, op.has_effect(), Trace::begin(op.name()));
         if let Err((reply, error)) = self.send(op, deadline, reply) {
             reply.refuse(error);
         }
@@ -412,7 +420,8 @@ impl Client {
     pub(crate) async fn await_welcome(&self) -> Result<(), Error> {
         let (reply, outcome) = oneshot::channel();
         let deadline = Instant::now() + self.deadline();
-        self.command(Command::AwaitWelcome { deadline, reply: Reply::one(reply) }).await?;
+        let reply = Reply::one(reply, &Trace::default());
+        self.command(Command::AwaitWelcome { deadline, reply }).await?;
         outcome.await.map_or_else(|_| Err(stopped(false)), result).map(drop)
     }
 
@@ -444,17 +453,19 @@ pub struct Pending {
     outcome: oneshot::Receiver<Outcome>,
     refusal: Option<Error>,
     has_effect: bool,
+    trace: Trace,
 }
 
 impl Future for Pending {
     type Output = Result<Success, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Some(error) = self.refusal.take() {
-            return Poll::Ready(Err(error));
-        }
-        let has_effect = self.has_effect;
-        let outcome = ready!(Pin::new(&mut self.outcome).poll(context));
-        Poll::Ready(outcome.map_or_else(|_| Err(stopped(has_effect)), result))
+        let ended = match self.refusal.take() {
+            Some(error) => Err(error),
+            None => ready!(Pin::new(&mut self.outcome).poll(context))
+                .map_or_else(|_| Err(stopped(self.has_effect)), result),
+        };
+        self.trace.end(&ended);
+        Poll::Ready(ended)
     }
 }

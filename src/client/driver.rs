@@ -206,6 +206,11 @@ impl Driver {
         let now = self.now();
         let mut next = Some(command);
         while let Some(command) = next {
+            if let Command::Call { reply, .. } | Command::Resolve { reply, .. } = &command
+                && reply.is_traced()
+            {
+                self.session.count_attempts();
+            }
             match command {
                 Command::Call { op, deadline, reply, .. } if self.stale.takes(&op) => {
                     let deadline = self.moment(deadline);
@@ -314,7 +319,10 @@ impl Driver {
                         .leave("the client has not run for a while, so it confirms its session");
                 }
                 Action::Disconnect => self.link.leave(&reason_to_leave(frame)),
-                Action::Send(message) => self.link.send(message),
+                Action::Send(message) => {
+                    self.link.send(message);
+                    self.count_attempts();
+                }
                 Action::Waited { token, result } => self.waiters.report(token, result),
                 Action::Complete { token, outcome } => {
                     if matches!(outcome, Outcome::Unknown { .. }) {
@@ -322,6 +330,14 @@ impl Driver {
                     }
                     self.complete(token, outcome);
                 }
+            }
+        }
+    }
+
+    fn count_attempts(&mut self) {
+        while let Some(token) = self.session.take_attempt() {
+            if let Some(reply) = self.waiting.get(&token).or_else(|| self.stale.reply_of(token)) {
+                reply.count_attempt();
             }
         }
     }

@@ -74,6 +74,10 @@
 //! be replaced while the program runs. [`Builder::from_env`] takes them from the environment.
 //! [`Client::create_token`] creates tokens for other clients, for some keys or for all.
 //!
+//! # Traces
+//! Each call is a `tracing` span `quorate.call`, a child of the caller's span. It has the operation,
+//! the attempts and the outcome, and no key, value or token.
+//!
 //! # The three outcomes of a call
 //! * `Ok`: the call was executed, once.
 //! * [`Error::NotExecuted`] or [`Error::Unreachable`]: it was not executed and never will be.
@@ -135,6 +139,7 @@ mod tests;
 mod tls;
 mod token_file;
 mod token_rotation;
+mod trace;
 mod translations;
 mod ttl_keys;
 mod txn;

@@ -17,7 +17,7 @@ use crate::{Client, Error};
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
 /// use quorate_client::Txn;
 ///
-/// let written = client.lock("nightly").run_fallible(async |held| {
+/// let written = client.lock("report").run_fallible(async |held| {
 ///     // Cancelled if the lock is lost.
 ///     held.transaction(Txn::new().put("report", "done")).await
 /// }).await?;
@@ -34,7 +34,7 @@ use crate::{Client, Error};
 /// that is disconnected for longer than its time to live moves to the end of the queue. See
 /// [`Held`] for the guarantees and their limits.
 ///
-/// The lock `nightly` is stored under `lock/nightly/…`, one key per holder or waiter.
+/// The lock `report` is stored under `lock/report/…`, one key per holder or waiter.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is locked before it is acquired"]
 pub struct Lock {

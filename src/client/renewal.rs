@@ -12,6 +12,7 @@ use quorate_protocol::wire::client::{LeaseOp, Op};
 use tokio::sync::Mutex;
 
 use crate::runtime::{Home, sleep};
+use crate::trace::Trace;
 use crate::{Client, Error, builder, clock};
 
 /// The second connection, which all leases of a client share.
@@ -34,7 +35,9 @@ impl Renewer {
     pub(crate) async fn renew(&mut self, within: Duration) -> Result<Duration, Error> {
         let send = async |client: Client| {
             let sent = clock::now();
-            client.call(Op::Lease(LeaseOp::KeepAlive(self.number)), Some(within)).await?;
+            // Each renewal would be a trace of its own, which no request has caused.
+            let renewal = Op::Lease(LeaseOp::KeepAlive(self.number));
+            client.submit_with(renewal, Some(within), Trace::default()).await?;
             Ok(sent)
         };
         let mut spare = None;

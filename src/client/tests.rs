@@ -21,6 +21,9 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
 use super::*;
 
+#[path = "trace_tests.rs"]
+mod traces;
+
 /// What a node does with a request.
 enum Reaction {
     Reply(OpResult),

@@ -147,3 +147,12 @@ async fn a_lease_is_renewed_while_its_connection_is_clogged() {
     assert!(cluster.net().silence_one(Way::new(Party::Clients, Party::Node(1)), 0, true, false));
     lease.during(tokio::time::sleep(lease.ttl())).await.unwrap();
 }
+
+/// The command has a logger and no subscriber, and `tracing` is built with its feature `log`.
+#[test]
+fn a_program_that_only_logs_sees_no_spans() {
+    let put = node().quorate(&["--verbose", "--timeout-ms", "30000", "put", "a", "1"]);
+    let said = &put.err;
+    assert_eq!(put.code, Some(0), "{said}");
+    assert!(said.contains("quorate_client") && !said.contains("quorate.call"), "{said}");
+}

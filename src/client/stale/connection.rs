@@ -11,6 +11,7 @@ use quorate_protocol::wire::client::{
     Hello, MemberInfo, Op, RawReply, Replies, Success, decode_success, encode_request,
 };
 
+use crate::deliver_outcomes::Reply;
 use crate::link::{Credentials, Link};
 use crate::socket::Event;
 
@@ -73,7 +74,14 @@ impl SideConnection {
 
     /// Sends a read unless it is in flight, or begins to connect. Returns whether an answer can be
     /// expected soon.
-    pub(super) fn ask(&mut self, main: &Session, now: Moment, number: u64, op: Op) -> bool {
+    pub(super) fn ask(
+        &mut self,
+        main: &Session,
+        now: Moment,
+        number: u64,
+        op: Op,
+        reply: &Reply,
+    ) -> bool {
         if matches!(self.state, State::Closed { until } if until <= now) {
             self.dial(main, now);
         }
@@ -87,6 +95,7 @@ impl SideConnection {
             }
             self.send(number, &op);
             self.sent.insert(number, op);
+            reply.count_attempt();
         }
         now.since(self.heard) < OVERDUE + opening
     }

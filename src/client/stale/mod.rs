@@ -131,6 +131,11 @@ impl StaleReads {
         }
     }
 
+    /// Where the outcome of a call on the main connection goes, if it is a read that still waits.
+    pub(crate) fn reply_of(&self, token: u64) -> Option<&Reply> {
+        Some(&self.reads.get(self.on_main.get(&token)?)?.reply)
+    }
+
     /// Handles the end of a call on the main connection, if it is a read that still waits.
     pub(crate) fn complete(
         &mut self,
@@ -173,7 +178,7 @@ impl StaleReads {
         let mut review_at = now + REVIEW_INTERVAL;
         let relies_on_side = !is_suitable(main)
             && now < read.deadline
-            && self.side.ask(main, now, number, at_least(&read.op, read.floor));
+            && self.side.ask(main, now, number, at_least(&read.op, read.floor), &read.reply);
         if relies_on_side {
             review_at = review_at.min(read.deadline);
         } else {

@@ -322,6 +322,16 @@ impl Session {
         self.actions.pop_front()
     }
 
+    /// From now on, notes each sending of a call for [`Session::take_attempt`].
+    pub fn count_attempts(&mut self) {
+        self.pending.attempts.get_or_insert_default();
+    }
+
+    /// The token of a call that was sent, once for each attempt. Take all at each [`Action::Send`].
+    pub fn take_attempt(&mut self) -> Option<u64> {
+        self.pending.attempts.as_mut()?.pop().map(|token| token.0)
+    }
+
     /// When [`Session::tick`] is due, if nothing else happens before.
     #[must_use]
     pub fn wake_at(&self) -> Option<Moment> {

@@ -45,6 +45,8 @@ pub(super) struct PendingCalls {
     pub(super) holds_back: bool,
     /// Whether resending may proceed, because no later write is still in flight.
     resends: bool,
+    /// The calls that were sent since the driver last asked. `None` unless it counts attempts.
+    pub(super) attempts: Option<Vec<CallToken>>,
 }
 
 impl PendingCalls {
@@ -63,6 +65,7 @@ impl PendingCalls {
             last_renewal: FIRST,
             holds_back: false,
             resends: false,
+            attempts: None,
         }
     }
 
@@ -164,6 +167,9 @@ impl PendingCalls {
         let id = call.id().unwrap_or_else(|| self.ids.assign(token, call.op.is_write()));
         self.by_state.shift(token, call, State::Sent(id));
         self.room.sent(call.bytes);
+        if let Some(attempts) = &mut self.attempts {
+            attempts.push(token);
+        }
         Some((id, token))
     }
 
