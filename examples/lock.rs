@@ -28,12 +28,12 @@ async fn main() -> Result<()> {
 
 /// Bob gets the lock when Ann loses it. Ann's late write is not executed.
 async fn lock(ann: &Client, bob: &Client) -> Result<()> {
-    let held = ann.lock("nightly").holder("ann").acquire().await?;
+    let held = ann.lock("report").holder("ann").acquire().await?;
     println!("ann holds the lock, with the fencing number {}", held.fence());
     assert!(held.transaction(Txn::new().put("report", "1")).await?.succeeded);
 
-    assert!(bob.lock("nightly").holder("bob").try_acquire().await?.is_none());
-    println!("bob does not get it: {:?} has it", bob.lock("nightly").contenders().await?);
+    assert!(bob.lock("report").holder("bob").try_acquire().await?.is_none());
+    println!("bob does not get it: {:?} has it", bob.lock("report").contenders().await?);
 
     bob.lease_revoke(held.lease().number()).await?;
     // `try_run` cancels the work if the lock is lost, and lets it fail with any error.
@@ -45,7 +45,7 @@ async fn lock(ann: &Client, bob: &Client) -> Result<()> {
         assert!(held.transaction(next).await?.succeeded);
         Ok(())
     };
-    bob.lock("nightly").holder("bob").try_run(next_report).await?;
+    bob.lock("report").holder("bob").try_run(next_report).await?;
 
     let late = held.transaction(Txn::new().put("report", "late")).await;
     println!("ann writes late: {}", late.expect_err("she lost the lock"));

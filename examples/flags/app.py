@@ -5,11 +5,13 @@ import contextlib
 import logging
 import math
 import os
+import time
 from collections.abc import AsyncIterator
 from typing import Annotated
 
 from fastapi import Body, Depends, FastAPI, Header, HTTPException, Request
 from fastapi.responses import JSONResponse
+from opentelemetry import trace
 
 import quorate
 
@@ -21,13 +23,35 @@ FLAGS = "flags/"
 
 logging.basicConfig(level=logging.INFO)
 log = logging.getLogger("flags")
+tracer = trace.get_tracer("flags")
+
+
+def record_span(call: quorate.CallReport) -> None:
+    """Add a call that has just ended to the trace of the current request."""
+    ended = time.time_ns()
+    span = tracer.start_span(
+        call.operation,
+        kind=trace.SpanKind.CLIENT,
+        start_time=ended - round(call.duration * 1e9),
+        attributes={
+            "db.system.name": "quorate",
+            "db.operation.name": call.operation,
+            "quorate.attempts": call.attempts,
+            "quorate.outcome": call.outcome,
+        },
+    )
+    if call.code:
+        span.set_attribute("db.response.status_code", call.code)
+    if call.outcome in ("refused", "unknown"):
+        span.set_status(trace.StatusCode.ERROR)
+    span.end(ended)
 
 
 @contextlib.asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     """Open one client and one copy of the flags for the whole process."""
     # Without addresses, `connect` reads QUORATE_ENDPOINTS and the other variables.
-    async with quorate.connect(lazy=True, deadline=DEADLINE_SECONDS) as db:
+    async with quorate.connect(lazy=True, deadline=DEADLINE_SECONDS, on_call=record_span) as db:
         app.state.db = db
         app.state.flags = db.view(FLAGS)
         try:
@@ -38,7 +62,8 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         yield
 
 
-app = FastAPI(lifespan=lifespan)
+# FastAPI makes a span of each request, and sets up OpenTelemetry's SDK from the OTEL_ variables.
+app = FastAPI(lifespan=lifespan, telemetry={"auto_configure": True})
 
 
 async def database(request: Request) -> quorate.Client:

@@ -13,6 +13,9 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+from collector import Collector
+
 from support import (
     PATIENCE_SECONDS,
     REPOSITORY,
@@ -29,6 +32,11 @@ LIMIT = 5
 SETTINGS = {"RATE_LIMIT": str(LIMIT), "RATE_WINDOW_SECONDS": "3600"}
 
 
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return install("flags", tmp_path_factory.mktemp("flags"))
+
+
 def ask(port, path, user="nobody", body=None):
     """Return the status and the parsed answer. A request with a body is a PUT."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_SECONDS)
@@ -40,10 +48,10 @@ def ask(port, path, user="nobody", body=None):
 
 
 @contextlib.contextmanager
-def service(folder, cluster):
+def service(folder, cluster, **variables):
     with free_port() as port:
         command = shlex.split(readme_commands(folder)[1].replace("8000", str(port)))
-        with Program(command, folder, cluster, SETTINGS) as program:
+        with Program(command, folder, cluster, SETTINGS | variables) as program:
             assert wait_until(lambda: ask(port, "/flags"), "the service") == (200, {})
             yield program, port
 
@@ -75,8 +83,7 @@ def switch(writer, reader, is_on):
     wait_until(lambda: ask(reader, "/flags")[1] == {"loud": is_on}, "the other instance's flag")
 
 
-def test_two_instances_keep_the_limit_and_the_flags_through_faults(tmp_path):
-    folder = install("flags", tmp_path)
+def test_two_instances_keep_the_limit_and_the_flags_through_faults(folder):
     with (
         Cluster() as cluster,
         service(folder, cluster) as (first, one),
@@ -108,6 +115,22 @@ def test_two_instances_keep_the_limit_and_the_flags_through_faults(tmp_path):
             assert "running on uvloop" in program.output()
             assert "Application shutdown complete" in program.output()
             assert "Traceback" not in program.output()
+
+
+def test_calls_are_spans_of_their_requests(folder):
+    with (
+        Collector() as collector,
+        Cluster() as cluster,
+        service(folder, cluster, **collector.variables) as (program, port),
+    ):
+        assert ask(port, "/greeting", "secret")[0] == 503
+        cluster.start()
+        wait_until(lambda: ask(port, "/greeting", "secret")[0] == 200, "a greeting")
+        program.stop()
+    assert collector.calls() >= {
+        ("GET /greeting", "increment", it) for it in ("unreachable", "done")
+    }
+    assert not collector.shows("secret")
 
 
 def test_the_recipes_keep_their_promises():

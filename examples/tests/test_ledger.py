@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 from cargo_projects import PROGRAMS, pin_versions, run_in
+from collector import Collector
 
 from support import (
     PATIENCE_SECONDS,
@@ -78,10 +79,10 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @contextmanager
-def started(folder: Path, cluster: Cluster) -> Iterator[Ledger]:
+def started(folder: Path, cluster: Cluster, **variables: str) -> Iterator[Ledger]:
     with free_port() as port:
         address = {"LEDGER_ADDRESS": f"127.0.0.1:{port}"}
-        with Program([PROGRAMS / "ledger"], folder, cluster, address) as program:
+        with Program([PROGRAMS / "ledger"], folder, cluster, address | variables) as program:
             ledger = Ledger(program, port)
             wait_until(lambda: ledger.ask("GET", "/settings"), "the service")
             yield ledger
@@ -159,6 +160,23 @@ def test_settings_follow_their_key_and_receipts_are_final(folder: Path) -> None:
         assert ledger.pay("2", "ann", "eve", 5)[0] == 409
         assert ledger.insist("GET", "/payments/2")[1]["outcome"] == "paid"
         assert ledger.insist("GET", "/accounts")[1] == {"ann": 50, "bob": 100, "eve": 59}
+
+
+def test_calls_are_spans_of_their_requests(folder: Path) -> None:
+    with (
+        Collector() as collector,
+        Cluster() as cluster,
+        started(folder, cluster, **collector.variables) as ledger,
+    ):
+        cluster.start()
+        assert ledger.insist("PUT", "/accounts/secret", 1)[0] == 201
+        assert ledger.insist("GET", f"/payments/{'secret' * 1_000}")[0] == 500
+        assert ledger.program.stop() == 0
+    assert collector.calls() >= {
+        ("PUT /accounts/{name}", "compare_and_swap", "done"),
+        ("GET /payments/{id}", "get", "too_large"),
+    }
+    assert not collector.shows("secret")
 
 
 def test_it_stops_cleanly_without_a_cluster(folder: Path) -> None:

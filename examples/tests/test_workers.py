@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from collector import Collector
 
 from quorate import sync
 from support import (
@@ -81,6 +82,20 @@ def test_each_job_takes_effect_once_through_faults(folder: Path, tmp_path: Path)
             assert bundled.stop(signal.SIGINT) == 0
             assert worker_count(db) == 0
             assert_each_job_is_in_one_place(db)
+
+
+def test_calls_are_spans(folder: Path) -> None:
+    with (
+        Collector() as collector,
+        Cluster() as cluster,
+        Program(["node", "dist/main.js"], folder, cluster, collector.variables) as program,
+    ):
+        cluster.start()
+        with cluster.connect() as db:
+            wait_until(lambda: db.get("reports/2"), "two reports")
+        assert program.stop() == 0
+    assert collector.calls() >= {("schedule", "get", "done"), ("queue_take", "queue_take", "done")}
+    assert not any(map(collector.shows, ("reports", "made by")))
 
 
 def test_it_stops_cleanly_without_a_cluster(folder: Path) -> None:

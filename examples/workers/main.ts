@@ -8,6 +8,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Client, Lost, NotExecuted, Txn, Unknown } from "quorate-client";
 import type { Lock, Taken } from "quorate-client";
 
+import { inSpan, startTelemetry } from "./telemetry.js";
+
 const WORKERS = Number(process.env.WORKERS ?? 4);
 const INTERVAL_MS = Number(process.env.INTERVAL_MS ?? 1000);
 /** How long the others wait for a process that died. */
@@ -19,6 +21,7 @@ const me = `${hostname()}-${randomUUID().slice(0, 8)}`;
 const stopping = new AbortController();
 const { signal } = stopping;
 
+const stopTelemetry = startTelemetry();
 // Unlike `connect`, this does not wait for the cluster. It reads the QUORATE_ variables.
 const db = new Client();
 const jobs = db.queue("jobs", { ttl, retryDelay: 1000, maxAttempts: 5, dead: "jobs-failed" });
@@ -67,7 +70,7 @@ async function lead(): Promise<void> {
   await using workers = await db.view({ prefix: "workers/", signal });
   console.log(`${me} is the scheduler`);
   while (!leading.isLost) {
-    await scheduleOnce(leading, workers.size);
+    await inSpan("schedule", () => scheduleOnce(leading, workers.size));
     await sleep(INTERVAL_MS, undefined, { signal });
   }
 }
@@ -111,6 +114,7 @@ async function main(): Promise<void> {
   // Jobs that have begun are finished first, because closing would pass them to other workers.
   await Promise.all([repeat(lead), ...workers].map(supervise));
   await db.close();
+  await stopTelemetry();
   console.log(`${me} has stopped`);
 }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use actix_web::http::StatusCode;
+use actix_web::middleware::from_fn;
 use actix_web::web::{self, Data, Json, Path};
 use actix_web::{App, HttpResponse, HttpServer};
 use quorate_client::{Builder, Expect, Store, Txn};
@@ -16,6 +17,7 @@ use crate::settings::Settings;
 
 mod failure;
 mod settings;
+mod telemetry;
 
 const ACCOUNTS: &str = "account/";
 
@@ -124,12 +126,14 @@ async fn put_settings(ledger: Data<Ledger>, new: Json<Settings>) -> Answer {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("warn"));
+    let telemetry = telemetry::start()?;
     // Unlike `connect`, `start` does not wait for the cluster.
     let client = Builder::from_env().start()?;
     let ledger = Data::new(Ledger { store: client.store(), settings: settings::follow(&client) });
     let app = move || {
         App::new()
             .app_data(ledger.clone())
+            .wrap(from_fn(telemetry::in_span))
             .service(web::resource("/accounts").get(get_balances))
             .service(web::resource("/accounts/{name}").put(open_account))
             .service(web::resource("/payments/{id}").get(get_payment).put(put_payment))
@@ -147,6 +151,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     if let Err(error) = client.close().await {
         log::warn!("the session will expire by itself: {error}");
+    }
+    if let Some(Err(error)) = telemetry.map(|provider| provider.shutdown()) {
+        log::warn!("spans were lost: {error}");
     }
     Ok(())
 }
