@@ -171,8 +171,9 @@ impl Taken {
         self.end_with(self.failure(None, Some(delay))).await.map(drop)
     }
 
-    /// Like [`give_back`](Self::give_back), and records the first 512 bytes of `error`. The next
-    /// worker sees them, and so does whoever looks at the item once it is dead.
+    /// Like [`give_back`](Self::give_back), and records the first 512 bytes of `error`, or 128
+    /// if room is short. The next worker sees them, and so does whoever looks at the item once it is
+    /// dead.
     ///
     /// # Errors
     /// See [`give_back`](Self::give_back).

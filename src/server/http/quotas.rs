@@ -37,7 +37,7 @@ fn list(
     let listed = out.list("quotas", shown().skip(skip), |out, (prefix, quota)| {
         out.object(|out| {
             out.bytes("prefix", prefix);
-            out.field("size_bytes", quota.size_bytes);
+            out.field("size_bytes", quota.used_bytes());
             out.field("quota_bytes", quota.quota_bytes);
         });
     });

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{
-    ItemState, KeyValue, QueueCounts, QueueItem, QueueItems, Queues,
+    ItemState, KeyValue, Origin, QueueCounts, QueueItem, QueueItems, Queues,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use super::quotas::KEY_BYTES;
 
 /// The prefix of all keys of queues.
 pub(crate) const PREFIX: &str = "queue/";
@@ -52,6 +54,27 @@ pub(super) struct Note {
     pub(super) error: Option<String>,
 }
 
+#[derive(Serialize, Deserialize)]
+pub(super) struct Death {
+    #[serde(flatten)]
+    pub(super) origin: Origin,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) error: Option<String>,
+}
+
+/// The room that is set aside for failures, less what notes and origins have taken of it.
+pub(super) fn unused_room(keys: &Keys) -> u64 {
+    let (mut all, mut taken) = (0, 0);
+    for Item { queue, told, .. } in items(keys) {
+        let room = 688 + 2 * queue.len();
+        let parts = ["/note", "/origin"].map(|part| keys.get(&key_of(&queue, told.number, part)));
+        let sizes = parts.into_iter().flatten().map(|it| it.key.len() + it.value.len() + KEY_BYTES);
+        all += room;
+        taken += sizes.map(|size| size.min(room)).sum::<usize>();
+    }
+    all.saturating_sub(taken) as u64
+}
+
 /// A key of an item. `part` is empty, or begins with a slash.
 pub(super) fn key_of(queue: &str, number: u64, part: &str) -> Bytes {
     format!("{PREFIX}{queue}/{number:019}{part}").into()
@@ -78,6 +101,8 @@ fn item(keys: &Keys, entry: &KeyValue) -> Option<Item> {
         None => ItemState::Ready,
     };
     let note: Note = json(part("/note")).unwrap_or_default();
+    let death: Option<Death> = json(part("/origin"));
+    let error = note.error.or_else(|| death.as_ref()?.error.clone());
     let claims = entry.version - 1;
     let lost_claims = claims.saturating_sub(claim.is_some().into());
     let told = QueueItem {
@@ -87,8 +112,8 @@ fn item(keys: &Keys, entry: &KeyValue) -> Option<Item> {
         due_ms,
         fence: claim.map_or(0, |claim| claim.create_revision),
         lease: claim.map_or(0, |claim| claim.lease),
-        error: if lost_claims > 0 { Some(LOST_CLAIM.to_owned()) } else { note.error },
-        origin: json(part("/origin")),
+        error: if lost_claims > 0 { Some(LOST_CLAIM.to_owned()) } else { error },
+        origin: death.map(|death| death.origin),
         value: None,
     };
     let KeyValue { key, value, .. } = entry.clone();

@@ -1,4 +1,5 @@
-//! The oracle's model of the writes to queues. No run reaches the limits on the work of one entry.
+//! The oracle's model of the writes to queues. No run reaches the limits on the work of one entry,
+//! or on long errors.
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{
@@ -6,7 +7,7 @@ use quorate_protocol::wire::client::{
 };
 use serde::Serialize;
 
-use super::queue_items::{Item, Note, PREFIX, items, key_of};
+use super::queue_items::{Death, Item, Note, PREFIX, items, key_of};
 use super::{Oracle, number, refused};
 
 /// The writes of one operation, which all get the same revision.
@@ -122,8 +123,8 @@ impl Writes<'_> {
         let moved = self.move_to(&item, &dead);
         let origin = Origin { queue: item.queue, number, attempts };
         let error = item.told.error;
-        self.put_json(key_of(&dead, moved.number, "/origin"), &origin);
-        self.note(&dead, moved.number, &Note { attempts: 0, error: error.clone() });
+        let death = Death { origin: origin.clone(), error: error.clone() };
+        self.put_json(key_of(&dead, moved.number, "/origin"), &death);
         QueueItem { state: ItemState::Dead, error, origin: Some(origin), ..moved }
     }
 
@@ -140,8 +141,9 @@ impl Writes<'_> {
         let QueueItem { number, attempts, error, origin, .. } = told;
         self.delete(&key);
         self.delete(&key_of(&queue, number, "/taker"));
+        let placed = self.store(&queue, number, value, delay_ms);
         self.note(&queue, number, &Note { attempts, error: error.clone() });
-        QueueItem { attempts, error, origin, ..self.store(&queue, number, value, delay_ms) }
+        QueueItem { attempts, error, origin, ..placed }
     }
 
     fn move_to(&mut self, item: &Item, queue: &str) -> QueueItem {

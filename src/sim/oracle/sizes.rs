@@ -9,6 +9,7 @@ use quorate_protocol::wire::client::{AccessOp, ItemState, QueueAction, Retries};
 use quorate_state::kv::{Account, Command, Growth, Step, WriteOp};
 use serde::Serialize;
 
+use super::queue_items::unused_room;
 use super::quotas::{KEY_BYTES, size};
 use super::sessions::Session;
 use super::{Oracle, number};
@@ -39,7 +40,7 @@ impl Oracle {
     }
 
     pub(super) fn count(&self) -> Sizes {
-        let keys = size(&self.data, b"");
+        let keys = size(&self.data, b"") + unused_room(&self.data);
         let leases = self.leases.len() as u64 * LEASE_BYTES;
         let sessions = self.sessions.len() as u64 * SESSION_BYTES;
         let replies = self.sessions.values().map(Session::reply_bytes).sum();

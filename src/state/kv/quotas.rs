@@ -7,6 +7,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::command::write::WriteOp;
+use super::queues::failure_room::FailureRoom;
 use super::record::{QuotaRecord, encode};
 use super::space_accounting::{in_words, key_bytes, may_use_reserve, reserve_bytes};
 
@@ -29,18 +30,42 @@ const NUMBER_BYTES: usize = 20;
 pub struct Quota {
     /// The limit.
     pub quota_bytes: u64,
-    /// How many bytes the keys under the prefix count towards the quota.
+    /// How many bytes the keys under the prefix take.
     pub size_bytes: u64,
+    /// Only the writes of queues are judged by it. Replay needs other writes to ignore it.
+    failure_room: FailureRoom,
     /// The size at which the reserve begins. This is the limit, unless the size was already above
     /// the limit: then it is the lowest such size.
     reserve_from: u64,
 }
 
 impl Quota {
+    fn empty(quota_bytes: u64, reserve_from: u64) -> Self {
+        Self { quota_bytes, size_bytes: 0, failure_room: FailureRoom::default(), reserve_from }
+    }
+
+    /// The size, with the room that items of queues need to fail.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        self.size_bytes + self.failure_room.unused_bytes()
+    }
+
+    /// Follows a key whose value had one length and has another. `None` is no key.
+    fn count(&mut self, key: &[u8], before: Option<usize>, after: Option<usize>) {
+        if let Some(length) = after {
+            self.size_bytes += key_bytes(key, length);
+            self.failure_room.add(FailureRoom::of(key, length));
+        }
+        if let Some(length) = before {
+            self.size_bytes = self.size_bytes.saturating_sub(key_bytes(key, length));
+            self.failure_room.remove(FailureRoom::of(key, length));
+        }
+    }
+
     /// Whether operators are warned: from four fifths of the limit on.
     #[must_use]
     pub fn is_nearly_full(&self) -> bool {
-        self.size_bytes >= self.quota_bytes / 5 * 4
+        self.used_bytes() >= self.quota_bytes / 5 * 4
     }
 
     /// Checks a write that was just counted. Returns the new `reserve_from`, or `None` to refuse it.
@@ -69,7 +94,7 @@ impl Quotas {
     pub(super) fn of_records(records: Vec<QuotaRecord>) -> Self {
         let mut quotas = Self::default();
         for QuotaRecord { prefix, quota_bytes, reserve_from } in records {
-            quotas.map.insert(prefix, Quota { quota_bytes, size_bytes: 0, reserve_from });
+            quotas.map.insert(prefix, Quota::empty(quota_bytes, reserve_from));
         }
         quotas.derive();
         quotas
@@ -100,14 +125,14 @@ impl Quotas {
         self.digest
     }
 
-    /// Sets a limit. `size` counts the keys under a prefix that has no quota yet.
-    pub(super) fn set(
+    /// Sets a limit. `lengths` has the keys under the prefix, and is read if that has no quota yet.
+    pub(super) fn set<'k>(
         &mut self,
         prefix: &[u8],
         quota_bytes: u64,
-        size: impl FnOnce() -> u64,
+        lengths: impl Iterator<Item = (&'k [u8], usize)>,
     ) -> Result<(), Failure> {
-        let known = self.map.get(prefix).map(|quota| quota.size_bytes);
+        let known = self.map.get(prefix).copied();
         if prefix.is_empty() || prefix.len() > PREFIX_BYTES {
             let text = format!("the prefix of a quota must have from 1 to {PREFIX_BYTES} bytes");
             return Err(Failure::new(ErrorCode::BadRequest, text));
@@ -116,8 +141,13 @@ impl Quotas {
             let text = format!("the limit of {MOST} quotas is reached: remove some");
             return Err(Failure::new(ErrorCode::BadRequest, text));
         }
-        let size_bytes = known.unwrap_or_else(size);
-        let quota = Quota { quota_bytes, size_bytes, reserve_from: quota_bytes.max(size_bytes) };
+        let counted = known.unwrap_or_else(|| {
+            let mut quota = Quota::empty(0, 0);
+            lengths.for_each(|(key, length)| quota.count(key, None, Some(length)));
+            quota
+        });
+        let quota =
+            Quota { quota_bytes, reserve_from: quota_bytes.max(counted.size_bytes), ..counted };
         self.map.insert(Bytes::copy_from_slice(prefix), quota);
         self.derive();
         Ok(())
@@ -134,14 +164,14 @@ impl Quotas {
         self.digest = if self.is_empty() { 0 } else { xxh3_64(&encode(&self.records())) };
     }
 
-    /// Changes the size of each quota that `key` counts towards.
-    pub(super) fn count(&mut self, key: &[u8], change: impl Fn(u64) -> u64) {
+    /// Changes the size of each quota that `key` counts towards, by the lengths of its value.
+    pub(super) fn count(&mut self, key: &[u8], before: Option<usize>, after: Option<usize>) {
         let mut rest = key;
         while let Some((prefix, _)) = self.longest(rest)
             && let Some(quota) = self.map.get_mut(prefix)
         {
             self.nearly_full -= u64::from(quota.is_nearly_full());
-            quota.size_bytes = change(quota.size_bytes);
+            quota.count(key, before, after);
             self.nearly_full += u64::from(quota.is_nearly_full());
             rest = shortened(prefix);
         }
@@ -176,8 +206,29 @@ impl Quotas {
     /// Checks that the quotas of `key` have room for `bytes` more, if they may use their reserves.
     pub(super) fn check_reserve(&self, key: &[u8], bytes: u64) -> Result<(), Failure> {
         let end = |it: &Quota| it.reserve_from.saturating_add(reserve_bytes(it.quota_bytes));
-        let full = self.of(key).find(|(_, quota)| quota.size_bytes + bytes > end(quota));
+        let full = self.of(key).find(|(_, quota)| quota.used_bytes() + bytes > end(quota));
         full.map_or(Ok(()), |(prefix, quota)| Err(exceeded(prefix, quota)))
+    }
+
+    /// Whether the quotas of `key` have room for `bytes` more.
+    pub(super) fn have_room(&self, key: &[u8], bytes: u64) -> bool {
+        self.of(key).all(|(_, quota)| quota.used_bytes() + bytes <= quota.quota_bytes)
+    }
+
+    /// Checks that an item that was just stored has room to fail, unless it replaces another.
+    pub(super) fn check_item(
+        &self,
+        key: &[u8],
+        before: &Self,
+        may_use_reserve: bool,
+    ) -> Result<(), Failure> {
+        let is_exceeded = |(prefix, now): &(&[u8], &Quota)| {
+            let before = before.map.get(*prefix).map_or(now.failure_room, |it| it.failure_room);
+            let reserve = if may_use_reserve { reserve_bytes(now.quota_bytes) } else { 0 };
+            now.failure_room.has_more_items_than(before)
+                && now.used_bytes() > now.quota_bytes.saturating_add(reserve)
+        };
+        self.of(key).find(is_exceeded).map_or(Ok(()), |(prefix, it)| Err(exceeded(prefix, it)))
     }
 
     /// Checks the quotas of a key that was just written. `before` has the sizes before the write.

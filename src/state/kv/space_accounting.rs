@@ -21,7 +21,7 @@ const MOST_RESERVE_BYTES: u64 = 4 << 20;
 /// The size of a store, by its parts. It is equal on replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Account {
-    /// The keys and their values.
+    /// The keys and their values, and the room that items of queues need to fail.
     pub keys: u64,
     /// The leases, without their keys.
     pub leases: u64,

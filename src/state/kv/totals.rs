@@ -106,6 +106,7 @@ impl<'a> Totals<'a> {
         tally
     }
 
+    /// Lacks the room for failures. Replay needs that: stored entries were applied without it.
     pub(super) fn account(&self) -> Account {
         Account {
             keys: self.data.tally().bytes + self.data.map().len() as u64 * REMOVAL_BYTES,
@@ -123,7 +124,8 @@ impl<'a> Totals<'a> {
     }
 
     pub(super) fn summary(&self) -> Summary {
-        let account = self.account();
+        let mut account = self.account();
+        account.keys += self.data.sums().failure_room.unused_bytes();
         Summary {
             applied: self.applied.index(),
             revision: self.data.revision(),

@@ -231,6 +231,15 @@ impl Grant {
             || self.resources().any(|resource| resource.has_key(key))
     }
 
+    /// Like [`Self::has_key`], as version 0.8.0 answers: see
+    /// [`QueueKey::is_since_0_9`](super::QueueKey::is_since_0_9).
+    #[must_use]
+    pub fn had_key_in_0_8(&self, key: &[u8]) -> bool {
+        self.is_for_all_keys()
+            || self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+            || self.resources().any(|resource| resource.had_key_in_0_8(key))
+    }
+
     /// The queues, locks and elections that the grant names.
     pub fn resources(&self) -> impl Iterator<Item = Resource<'_>> {
         self.prefixes.iter().filter_map(|prefix| Resource::parse(prefix))

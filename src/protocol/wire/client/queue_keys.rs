@@ -7,7 +7,7 @@
 //! | `queue/NAME/NUMBER/taker` | the claim on it, which has a lease |
 //! | `queue/NAME/NUMBER/due-MILLIS` | an item that is delayed until that time |
 //! | `queue/NAME/NUMBER/note` | its earlier attempts and its last error |
-//! | `queue/NAME/NUMBER/origin` | where a dead item came from |
+//! | `queue/NAME/NUMBER/origin` | where a dead item came from, and its last error there |
 
 use bytes::Bytes;
 
@@ -37,7 +37,7 @@ pub enum QueuePart {
     Delayed(u64),
     /// An item's earlier attempts and its last error.
     Note,
-    /// Where a dead item came from.
+    /// Where a dead item came from, and its last error there.
     Origin,
 }
 
@@ -87,6 +87,14 @@ impl<'a> QueueKey<'a> {
             QueuePart::Origin => key.push_str("/origin"),
         }
         key.into()
+    }
+
+    /// Whether a key is that of a delayed item, a note or an origin. Version 0.8.0 has no such keys, so
+    /// its grant of one queue does not cover them.
+    #[must_use]
+    pub fn is_since_0_9(key: &[u8]) -> bool {
+        QueueKey::parse(key)
+            .is_some_and(|it| !matches!(it.part, QueuePart::Item | QueuePart::Claim))
     }
 
     /// The key of a queue's counter.

@@ -449,7 +449,8 @@ impl Leases {
     }
 
     /// Whether `grant` covers all keys of a lease. The keys are sorted, so if the first and the
-    /// last share a prefix, all of them have it.
+    /// last share a prefix, all of them have it. Replay needs the rule of 0.8.0: only the state machine
+    /// checks this, so logs hold writes that it has refused.
     pub(in crate::kv) fn grant_covers_keys(&self, number: LeaseId, grant: &Grant) -> bool {
         let mut keys = self.keys_of(number);
         let first = keys.next();
@@ -458,7 +459,7 @@ impl Leases {
             |prefix: &Bytes| [first, last].into_iter().flatten().all(|key| key.starts_with(prefix));
         grant.is_for_all_keys()
             || grant.prefixes.iter().any(begin)
-            || self.keys_of(number).all(|key| grant.has_key(key))
+            || self.keys_of(number).all(|key| grant.had_key_in_0_8(key))
     }
 
     pub(in crate::kv) fn keys_of(

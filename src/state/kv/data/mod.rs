@@ -22,7 +22,6 @@ use super::key_map::{KeyMap, Slot};
 use super::queues::index::QueueIndex;
 use super::quotas::Quotas;
 use super::record;
-use super::space_accounting::key_bytes;
 use super::value::Value;
 use super::value::encoding::Form;
 use super::value::files::LargeValues;
@@ -467,8 +466,7 @@ impl Data {
         let keys = self.map.from(Bound::Included(prefix), |item| item.hash);
         let keys = keys.take_while(|(key, _)| key.starts_with(prefix));
         let keys = keys.inspect(|_| self.work.visit(1));
-        let size = || keys.map(|(key, item)| key_bytes(key, item.value.len())).sum();
-        self.sums.quotas.set(prefix, bytes, size)
+        self.sums.quotas.set(prefix, bytes, keys.map(|(key, item)| (&key[..], item.value.len())))
     }
 
     /// Checks the quotas of the keys that were written and exist now. `earlier` has the sizes

@@ -9,9 +9,9 @@ use super::places::{NameHash, Place, Places};
 use super::touches::{Touch, Touches};
 use crate::kv::digest::Tally;
 use crate::kv::item::Item;
+use crate::kv::queues::failure_room::FailureRoom;
 use crate::kv::queues::index::QueueIndex;
 use crate::kv::quotas::Quotas;
-use crate::kv::space_accounting::key_bytes;
 
 /// Every item that enters or leaves the map passes through here. A clone is cheap.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +19,7 @@ pub(in crate::kv) struct Sums {
     pub(super) tally: Tally,
     pub(in crate::kv) quotas: Quotas,
     pub(super) queues: Arc<QueueIndex>,
+    pub(in crate::kv) failure_room: FailureRoom,
     pub(in crate::kv) places: Places,
     pub(in crate::kv) touches: Touches,
 }
@@ -43,12 +44,14 @@ impl Sums {
     /// Like [`Self::add`], but takes no memory.
     pub(super) fn count(&mut self, key: &[u8], item: &Item) {
         self.tally.add(item.tally(key));
-        self.quotas.count(key, |size| size + key_bytes(key, item.value.len()));
+        self.quotas.count(key, None, Some(item.value.len()));
+        self.failure_room.add(FailureRoom::of(key, item.value.len()));
     }
 
     fn discount(&mut self, key: &[u8], item: &Item) {
         self.tally.remove(item.tally(key));
-        self.quotas.count(key, |size| size - key_bytes(key, item.value.len()));
+        self.quotas.count(key, Some(item.value.len()), None);
+        self.failure_room.remove(FailureRoom::of(key, item.value.len()));
     }
 
     #[inline]

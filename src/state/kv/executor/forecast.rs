@@ -13,6 +13,7 @@ use crate::kv::command::write::{Step, Transaction, WriteOp};
 use crate::kv::data::Data;
 use crate::kv::data::leases::LEASE_BYTES;
 use crate::kv::data::ranges::REMOVED;
+use crate::kv::queues::failure_room::counted_bytes;
 use crate::kv::space_accounting::{Growth, key_bytes, may_use_reserve};
 
 /// The length of the longest number that an increment writes.
@@ -61,7 +62,7 @@ impl Drained {
             {
                 let key = QueueKey { queue: &op.queue, number, part: QueuePart::Item }.to_bytes();
                 drained.items += 1;
-                drained.bytes += data.value_length(&key).map_or(0, |it| key_bytes(&key, it));
+                drained.bytes += data.value_length(&key).map_or(0, |it| counted_bytes(&key, it));
             }
         }
         drained
@@ -165,13 +166,13 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// Notes are left out: an item must be able to fail in a full store, and has only one.
+    /// Notes are left out: they take the room that was set aside for their items.
     fn add_to_queue(&mut self, QueueOp { queue, action }: &QueueOp) {
         let key = |part| QueueKey { queue, number: 0, part }.to_bytes();
         match action {
             QueueAction::Put { value, delay_ms } => {
                 let part = if *delay_ms == 0 { QueuePart::Item } else { QueuePart::Delayed(1) };
-                self.add_data(key_bytes(&key(part), value.len()));
+                self.add_data(counted_bytes(&key(part), value.len()));
                 self.add_counter(Some(queue));
             }
             QueueAction::Take { retries, .. } => {

@@ -21,11 +21,14 @@ use quorate_protocol::wire::client::{
     QueuePart, Retries, Success,
 };
 use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::transaction_run::{Charge, TransactionRun};
 use super::write_executor::parse_number;
 use crate::kv::command::write::WriteOp;
-use crate::kv::queues::stored_item::{Note, StoredItem, StoredItems};
+use crate::kv::queues::failure_room::{LONG_ERROR_BYTES, SHORT_ERROR_BYTES, start_of};
+use crate::kv::queues::index::Slot;
+use crate::kv::queues::stored_item::{COPIES, Death, Note, StoredItem, StoredItems};
 use crate::kv::space_accounting::key_bytes;
 
 /// By default an item waits this long after its first attempt, and twice as long after each next.
@@ -42,11 +45,6 @@ pub(super) const DUE_ITEMS: usize = 1_000;
 /// Once an entry has moved values of this size, it moves no more.
 const MOVED_BYTES: usize = 8 << 20;
 
-/// How many other keys under an item's number are searched for copies of it.
-const COPIES: usize = 8;
-
-const ERROR_BYTES: usize = 512;
-
 /// The highest number of an item. The counter is a signed integer.
 const LAST_NUMBER: u64 = i64::MAX.cast_unsigned();
 
@@ -59,6 +57,8 @@ pub(super) struct QueueWork {
     freed_claims: u64,
     /// Whether an item has left its queue. Its successor may then use a quota's reserve.
     pub(super) has_drained: bool,
+    /// The keys of the items that quotas must have room for.
+    pub(super) counted_items: Vec<Bytes>,
 }
 
 /// One write to a queue, as a step of a transaction.
@@ -117,15 +117,25 @@ impl<'a, 'r> QueueRun<'a, 'r> {
         Ok(Success::Queue { revision, index, item: item.map(Box::new), dead, more })
     }
 
-    /// Makes items ready that are due at `unix_ms`. The rest wait for the next entry.
+    /// Gives each item a number of its own, and then makes items ready that are due at `unix_ms`. The
+    /// rest wait for the next entry.
     pub(super) fn make_due(run: &mut TransactionRun<'r>, unix_ms: u64) -> OpResult {
+        let charge = Charge::Exempt;
         for _ in 0..DUE_ITEMS {
-            let next = run.data().queues().due(unix_ms).next().cloned();
-            let Some((due_ms, queue, number)) = next.filter(|_| run.queue_work.may_move()) else {
+            if !run.queue_work.may_move() {
                 break;
-            };
-            QueueRun { run, queue: &queue, unix_ms, charge: Charge::Exempt }
-                .wake(number, due_ms)?;
+            }
+            let shared = run.data().queues().first_shared().cloned();
+            let due = run.data().queues().due(unix_ms).next().cloned();
+            match (shared, due) {
+                (Some((queue, number)), _) => {
+                    QueueRun { run, queue: &queue, unix_ms, charge }.separate(number)?;
+                }
+                (None, Some((due_ms, queue, number))) => {
+                    QueueRun { run, queue: &queue, unix_ms, charge }.wake(number, due_ms)?;
+                }
+                (None, None) => break,
+            }
         }
         Ok(Success::Empty)
     }
@@ -220,8 +230,7 @@ impl<'a, 'r> QueueRun<'a, 'r> {
         retries: &Retries,
     ) -> Result<QueueItem, Failure> {
         if let Some(error) = error {
-            let (start, _) = error.split_at(error.floor_char_boundary(ERROR_BYTES));
-            stored.described.error = Some(start.to_owned());
+            stored.described.error = Some(start_of(error, LONG_ERROR_BYTES));
         }
         if !untried {
             return self.fail(stored, retries);
@@ -252,21 +261,29 @@ impl<'a, 'r> QueueRun<'a, 'r> {
         Ok(Some(removed(&stored)))
     }
 
-    /// Moves a delayed item to the key from which it is taken. An import or a rollback may have put
-    /// the same item there, or another one with the same number.
+    /// Moves a delayed item to the key from which it is taken.
     fn wake(&mut self, number: u64, due_ms: u64) -> Result<(), Failure> {
         let stored = self.listed(number, QueuePart::Delayed(due_ms))?;
         let value = self.value_to_move(&stored)?;
-        let lease = stored.entry.lease;
         self.delete(self.key(number, stored.part), self.charge)?;
-        let there = self.run.data().checks().checked(&self.key(number, QueuePart::Item), false);
-        let (number, delay_ms) = match there {
-            None => (number, 0),
-            Some(there) if there.has_value_of(&stored.entry) => return Ok(()),
-            // If no number is left, the item waits for its own.
-            Some(_) => self.next_number().map_or((number, LONGEST_DELAY_MS), |new| (new, 0)),
-        };
-        self.store(number, value, lease, delay_ms).map(drop)
+        self.store(number, value, stored.entry.lease, 0).map(drop)
+    }
+
+    /// Moves one delayed item away from a number that an import or a rollback has made it share. If it
+    /// is only a copy of the item that keeps the number, it is deleted.
+    fn separate(&mut self, number: u64) -> Result<(), Failure> {
+        let owner = self.intact(self.items().find(number))?;
+        let is_other = |due_ms: &u64| QueuePart::Delayed(*due_ms) != owner.part;
+        let due_ms = self.run.data().queues().delays_of(self.queue, number).find(is_other);
+        let due_ms = self.intact(due_ms)?;
+        let other = self.listed(number, QueuePart::Delayed(due_ms))?;
+        let value = self.value_to_move(&other)?;
+        self.delete(self.key(number, other.part), self.charge)?;
+        if other.entry.has_value_of(&owner.entry) {
+            return Ok(());
+        }
+        let own = self.next_number().unwrap_or_else(|_| self.any_unused_number(number));
+        self.store(own, value, other.entry.lease, due_ms.saturating_sub(self.unix_ms)).map(drop)
     }
 }
 
@@ -282,11 +299,22 @@ impl QueueRun<'_, '_> {
         let dead = retries.dead_queue(self.queue);
         let moved = self.move_to(&stored, &dead)?;
         let origin = Origin { queue: self.queue.to_owned(), number, attempts };
-        let note = Note { attempts: 0, error: stored.described.error };
         let mut dead = self.in_queue(&dead);
-        dead.write_json(moved.number, QueuePart::Origin, &origin)?;
-        dead.write_note(moved.number, &note)?;
-        Ok(QueueItem { state: ItemState::Dead, error: note.error, origin: Some(origin), ..moved })
+        let death = Death { origin, error: dead.fitted(moved.number, stored.described.error) };
+        dead.write_json(moved.number, QueuePart::Origin, &death)?;
+        let Death { origin, error } = death;
+        Ok(QueueItem { state: ItemState::Dead, error, origin: Some(origin), ..moved })
+    }
+
+    /// As much of an error as there is room for. The item must be stored already.
+    fn fitted(&self, number: u64, error: Option<String>) -> Option<String> {
+        let data = self.run.data();
+        let more = (LONG_ERROR_BYTES - SHORT_ERROR_BYTES) as u64;
+        let has_room = || {
+            data.sums().failure_room.takes_long_errors()
+                && data.quotas().have_room(&self.key(number, QueuePart::Note), more)
+        };
+        error.map(|it| start_of(&it, if has_room() { LONG_ERROR_BYTES } else { SHORT_ERROR_BYTES }))
     }
 
     /// Stores an item again under its number, without a claim. Its key is new, so its attempts move to
@@ -295,9 +323,9 @@ impl QueueRun<'_, '_> {
         let value = self.value_to_move(&stored)?;
         self.release(&stored)?;
         let QueueItem { number, attempts, error, origin, .. } = stored.described;
-        let note = Note { attempts, error };
-        self.write_note(number, &note)?;
         let placed = self.store(number, value, stored.entry.lease, delay_ms)?;
+        let note = Note { attempts, error: self.fitted(number, error) };
+        self.write_note(number, &note)?;
         Ok(QueueItem { attempts, error: note.error, origin, ..placed })
     }
 
@@ -369,6 +397,9 @@ impl QueueRun<'_, '_> {
         }
         // A copy of another store may have keys whose leases had ended.
         let lease = lease.filter(|it| self.run.data().leases().check_exists(Some(*it)).is_ok());
+        if self.charge == Charge::Counted && !self.run.data().quotas().is_empty() {
+            self.run.queue_work.counted_items.push(key.clone());
+        }
         self.run.write_charged(put(key, value, lease), self.charge)?;
         Ok(item)
     }
@@ -413,6 +444,18 @@ impl QueueRun<'_, '_> {
             self.run.write_charged(put(key, number.to_string().into(), lease), self.charge)?;
         }
         Ok(number)
+    }
+
+    /// A number for an item that needs one although a tool has used the last. Few have to be tried.
+    fn any_unused_number(&self, old: u64) -> u64 {
+        let data = self.run.data();
+        let mut number = data.revision();
+        loop {
+            number = xxh3_64_with_seed(&number.to_le_bytes(), old) % LAST_NUMBER + 1;
+            if data.queues().slot(self.queue, number) == Slot::default() {
+                return number;
+            }
+        }
     }
 }
 

@@ -33,7 +33,6 @@ use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::key_map::{KeyMap, PREFETCH_MIN_KEYS};
 use crate::kv::quotas::Quotas;
-use crate::kv::space_accounting::key_bytes;
 use crate::kv::verifier::Mismatch;
 
 /// Replaces [`REMOVED`] in a transaction with [`Transaction::upfront`], because etcd's clients do
@@ -193,6 +192,9 @@ impl<'a> TransactionRun<'a> {
         }
         let earlier = self.quotas_with_exempt.as_ref().unwrap_or(&self.sums.quotas);
         let may_create = self.queue_work.has_drained;
+        for key in &self.queue_work.counted_items {
+            self.data.quotas().check_item(key, earlier, may_create)?;
+        }
         self.data.check_quotas(&self.undo_log, earlier, self.has_appended, may_create)?;
         Ok(success)
     }
@@ -417,13 +419,10 @@ impl TransactionRun<'_> {
         let Some(key) = op.key().filter(|_| is_exempt).cloned() else {
             return self.write_one(op).map(drop);
         };
-        let size =
-            |data: &Data| data.value_length(&key).map_or(0, |length| key_bytes(&key, length));
-        let before = size(self.data);
+        let before = self.data.value_length(&key);
         self.write_one(op)?;
-        let after = size(self.data);
         let quotas = self.quotas_with_exempt.get_or_insert_with(|| self.sums.quotas.clone());
-        quotas.count(&key, |size| (size + after).saturating_sub(before));
+        quotas.count(&key, before, self.data.value_length(&key));
         Ok(())
     }
 

@@ -35,6 +35,8 @@ pub(in crate::kv) struct QueueIndex {
     ages: OrdSet<(QueueId, u64, u64)>,
     /// The keys of delayed items, as time, queue and number.
     delays: OrdSet<(u64, Arc<str>, u64)>,
+    /// The numbers under which a tool has left several items, with their queues.
+    shared: OrdSet<(Arc<str>, u64)>,
     last_id: QueueId,
     name_bytes: u64,
 }
@@ -73,6 +75,12 @@ impl Slot {
     /// The state of the key [`QueuePart::Item`], if it exists.
     pub(in crate::kv) fn state(self) -> Option<ItemState> {
         (self.revision != 0).then(|| self.claim.unwrap_or(ItemState::Ready))
+    }
+
+    /// Whether several of its keys have an item's value.
+    pub(in crate::kv) fn is_shared(self) -> bool {
+        let others = [self.claim.is_some(), self.has_note, self.has_origin].map(u32::from);
+        self.keys > 1 + others.iter().sum::<u32>()
     }
 
     fn ready_since(self) -> Option<u64> {
@@ -175,6 +183,11 @@ impl QueueIndex {
                 self.ages.insert((queue.id, revision, number));
             }
         }
+        match (before.is_shared(), after.is_shared()) {
+            (false, true) => _ = self.shared.insert((Arc::clone(&queue.name), number)),
+            (true, false) => _ = self.shared.remove(&(Arc::clone(&queue.name), number)),
+            (_, _) => {}
+        }
         let origins = i64::from(after.has_origin) - i64::from(before.has_origin);
         queue.counts.with_origin = queue.counts.with_origin.saturating_add_signed(origins);
     }
@@ -258,8 +271,15 @@ impl QueueIndex {
         self.delays.iter().take_while(move |(due_ms, _, _)| *due_ms <= unix_ms)
     }
 
+    /// A queue, and a number that several of its items have.
+    pub(in crate::kv) fn first_shared(&self) -> Option<&(Arc<str>, u64)> {
+        self.shared.get_min()
+    }
+
+    /// When an item must move next. One that shares its number is overdue.
     pub(in crate::kv) fn next_due_ms(&self) -> Option<u64> {
-        self.delays.get_min().map(|(due_ms, _, _)| *due_ms)
+        let next = self.delays.get_min().map(|(due_ms, _, _)| *due_ms);
+        if self.shared.is_empty() { next } else { Some(1) }
     }
 
     /// The queues that have any key, in order.
@@ -270,6 +290,7 @@ impl QueueIndex {
     /// The estimated memory of the index.
     pub(in crate::kv) fn bytes(&self) -> u64 {
         let entries = self.slots.len() + self.states.len() + self.ages.len() + self.delays.len();
+        let entries = entries + self.shared.len();
         entries as u64 * ENTRY_BYTES + self.queues.len() as u64 * QUEUE_BYTES + self.name_bytes
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_protocol::types::LeaseId;
-use quorate_protocol::wire::client::{ItemState, QueueItem, QueueKey, QueuePart};
+use quorate_protocol::wire::client::{ItemState, Origin, QueueItem, QueueKey, QueuePart};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,9 @@ use crate::kv::item::Item;
 /// next constant, so they must never change.
 const LOST_CLAIM: &str = "the claim ended without an acknowledgement";
 
+/// How many delayed keys under one number are compared.
+pub(in crate::kv) const COPIES: usize = 8;
+
 /// A longer note or origin was not written by a node, and is ignored.
 const JSON_BYTES: usize = 64 << 10;
 
@@ -23,6 +26,16 @@ pub(in crate::kv) struct Note {
     /// The attempts before the item's present key was created. That key's version counts the rest.
     #[serde(default)]
     pub(in crate::kv) attempts: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::kv) error: Option<String>,
+}
+
+/// The value of the key [`QueuePart::Origin`], as JSON. It has the error, so that a dead item needs no
+/// note.
+#[derive(Serialize, Deserialize)]
+pub(in crate::kv) struct Death {
+    #[serde(flatten)]
+    pub(in crate::kv) origin: Origin,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::kv) error: Option<String>,
 }
@@ -55,14 +68,20 @@ impl<'a> StoredItems<'a> {
         Self { data, queue, is_for_write: false }
     }
 
-    /// The item with this number. If a tool has left several, this is the one that runs first.
+    /// The item with this number.
     pub(in crate::kv) fn find(self, number: u64) -> Option<StoredItem> {
+        self.at(number, self.owner_of(number)?)
+    }
+
+    /// The key of the item that a number names. If a tool has left several, this is the one that keeps
+    /// the number: the ready or taken one, or else the one that was there first.
+    pub(in crate::kv) fn owner_of(self, number: u64) -> Option<QueuePart> {
         let index = self.data.queues();
-        let part = match index.slot(self.queue, number).state() {
-            Some(_) => QueuePart::Item,
-            None => QueuePart::Delayed(index.delays_of(self.queue, number).next()?),
-        };
-        self.at(number, part)
+        if index.slot(self.queue, number).state().is_some() {
+            return Some(QueuePart::Item);
+        }
+        let delayed = index.delays_of(self.queue, number).take(COPIES).map(QueuePart::Delayed);
+        delayed.min_by_key(|part| self.listed(number, *part, false).map(|it| it.create_revision))
     }
 
     /// The item in a key that the index lists.
@@ -82,13 +101,19 @@ impl<'a> StoredItems<'a> {
         }
         // Each claim has raised the version by one.
         let claims = entry.version.saturating_sub(1);
-        let lost_claims = claims.saturating_sub((described.state == ItemState::Taken).into());
+        // A worker of 0.8.0 that gives an item back delays it by a claim, and leaves its version.
+        let ended = if described.state == ItemState::Delayed { 0 } else { claims };
+        let lost_claims = ended.saturating_sub((described.state == ItemState::Taken).into());
         let note: Option<Note> =
             slot.has_note.then(|| self.json(number, QueuePart::Note)).flatten();
         let note = note.unwrap_or_default();
         described.attempts = note.attempts.saturating_add(claims);
-        described.error = if lost_claims > 0 { Some(LOST_CLAIM.to_owned()) } else { note.error };
-        described.origin = slot.has_origin.then(|| self.json(number, QueuePart::Origin)).flatten();
+        let death: Option<Death> =
+            slot.has_origin.then(|| self.json(number, QueuePart::Origin)).flatten();
+        let (origin, fatal_error) = death.map(|it| (it.origin, it.error)).unzip();
+        let error = note.error.or(fatal_error.flatten());
+        described.error = if lost_claims > 0 { Some(LOST_CLAIM.to_owned()) } else { error };
+        described.origin = origin;
         Some(StoredItem { part, entry, described, lost_claims })
     }
 

@@ -14,9 +14,9 @@ use crate::kv::data::Data;
 use crate::kv::data::leases::LEASE_BYTES;
 use crate::kv::history::History;
 use crate::kv::key_map::small_bytes::SmallBytes;
+use crate::kv::queues::failure_room::counted_bytes;
 use crate::kv::sessions::SessionSummary;
 use crate::kv::sessions::Sessions;
-use crate::kv::space_accounting::key_bytes;
 
 /// The size of the keys with one prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -146,7 +146,7 @@ impl<'a> Inventory<'a> {
             });
             folder.keys += 1;
             folder.bytes += (key.len() + item.value.len()) as u64;
-            folder.size_bytes += key_bytes(key, item.value.len());
+            folder.size_bytes += counted_bytes(key, item.value.len());
             open.push(folder);
         }
         let emptied = history.into_iter();

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{
-    ItemState, QueueCounts, QueueItems, Queues, Retries, Success,
+    ItemState, QueueCounts, QueueItems, QueuePart, Queues, Retries, Success,
 };
 
 use super::result::Found;
@@ -108,7 +108,13 @@ impl<'a> QueueReader<'a> {
     fn first_items(self, asked: &QueueItems, count: usize) -> impl Iterator<Item = StoredItem> {
         let first = if asked.after == 0 { 0 } else { asked.after.saturating_add(1) };
         let is_asked = |state: &ItemState| asked.state.is_none_or(|asked| asked == *state);
-        let of_state = |state| self.data.queues().items(&asked.queue, state, first).take(count);
+        let (index, items) = (self.data.queues(), StoredItems::for_read(self.data, &asked.queue));
+        // An item that waits for a number of its own is left out: its old one names another item.
+        let has_number = |(number, part): &(u64, QueuePart)| {
+            !index.slot(&asked.queue, *number).is_shared() || items.owner_of(*number) == Some(*part)
+        };
+        let of_state =
+            |state| index.items(&asked.queue, state, first).filter(has_number).take(count);
         let mut keys: Vec<_> =
             ItemState::STORED.into_iter().filter(is_asked).flat_map(of_state).collect();
         keys.sort_by_key(|(number, _)| *number);

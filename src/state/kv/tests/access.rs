@@ -428,6 +428,15 @@ fn no_read_of_a_queue_shows_or_counts_a_nested_queue() {
 }
 
 #[test]
+fn a_queues_token_is_refused_a_lease_with_a_note_as_in_0_8_0() {
+    let (mut replica, mailer, _) = nested_queues();
+    replica.write(WriteOp::GrantLease { lease: 7, ttl_ms: 1_000 }).unwrap();
+    replica.write(lend("queue/mail/0000000000000000001/note", 7)).unwrap();
+    let revoked = replica.by(mailer, sessionless(WriteOp::RevokeLease { lease: 7 }));
+    assert_eq!(code(&revoked), Some(ErrorCode::PermissionDenied));
+}
+
+#[test]
 fn a_transaction_sees_no_nested_queue_from_level_6_on() {
     let (mut replica, mailer, range) = nested_queues();
     let steps = vec![Step::Scan(Scan::from(&range)), Step::WholeScan(Scan::from(&range))];

@@ -336,6 +336,27 @@ fn a_copy_that_a_tool_brings_back_runs_once_and_another_item_with_its_number_run
 }
 
 #[test]
+fn an_item_that_shares_its_number_is_not_listed_and_gets_its_own_at_once() {
+    let restored = put(&key(1, QueuePart::Delayed(NOW + 500)), "old");
+    let listed = |replica: &Replica| -> Vec<_> {
+        replica.items_in("q").iter().map(|it| (it.number, text(it).to_owned(), it.due_ms)).collect()
+    };
+    for (delay_ms, due_ms) in [(0, 0), (900, NOW + 900)] {
+        let mut replica = Replica::after([add_after("new", delay_ms), restored.clone()]).reloaded();
+        let new = (1, "new".to_owned(), due_ms);
+        assert_eq!(listed(&replica), std::slice::from_ref(&new));
+        assert_eq!(replica.state.timed().next_due_ms, Some(1));
+        replica.make_due(NOW);
+        assert_eq!(listed(&replica), [new, (2, "old".to_owned(), NOW + 500)]);
+        assert_eq!(replica.state.timed().next_due_ms, Some(NOW + 500));
+    }
+    let last = put(&key(i64::MAX.cast_unsigned(), QueuePart::Item), "last");
+    let mut replica = Replica::after([add("new"), restored, last]);
+    replica.make_due(NOW + 500);
+    assert_eq!(replica.drain(), ["new", "old", "last"]);
+}
+
+#[test]
 fn items_claims_and_delays_of_0_8_0_work_on() {
     let [item, claim] =
         [QueuePart::Item, QueuePart::Claim].map(|part| move |number| key(number, part));
@@ -350,15 +371,16 @@ fn items_claims_and_delays_of_0_8_0_work_on() {
         WriteOp::GrantLease { lease: 7, ttl_ms: 1_000 },
         WriteOp::GrantLease { lease: 8, ttl_ms: 1_000 },
         together([put(&item(1), "taken"), append(&item(1), ""), on_lease(1, "process 9", 7)]),
-        together([put(&item(2), "delayed"), on_lease(2, "delayed", 8)]),
+        together([put(&item(2), "delayed"), append(&item(2), ""), on_lease(2, "delayed", 8)]),
         together([put(&item(3), "stuck"), on_lease(3, "process 9", 0)]),
         put(&item(4), "ready"),
     ])
     .reloaded();
     assert_eq!(replica.counts(), [("q".to_owned(), [2, 1, 1, 0])]);
+    assert_eq!(replica.items_in("q")[1].error, None, "its claim was given back, not lost");
     assert_eq!(replica.drain(), ["stuck", "ready"]);
     replica.expire_claims();
-    assert_eq!([replica.taken().attempts, replica.taken().attempts], [2, 1]);
+    assert_eq!([replica.taken().attempts, replica.taken().attempts], [2, 2]);
 }
 
 #[test]
@@ -438,14 +460,56 @@ fn a_full_prefix_is_drained_and_its_claims_end_with_its_reserve() {
     assert_eq!(replica.drain().len(), items);
 }
 
+impl Replica {
+    /// Gives back all ready items, and returns the lengths of the errors that are kept.
+    fn fail_all(&mut self, error: &str, retries: &Retries) -> Vec<usize> {
+        let next = || {
+            let QueueItem { number, fence, .. } = self.item_of(take())?;
+            let (error, retries) = (Some(error.to_owned()), retries.clone());
+            let action = QueueAction::GiveBack { number, fence, error, untried: false, retries };
+            self.item_of(on("q", action))?.error.map(|error| error.len())
+        };
+        std::iter::from_fn(next).collect()
+    }
+}
+
+#[test]
+fn a_full_prefix_stays_within_its_quota_while_all_its_items_fail_and_die() {
+    for (error, kept) in [("e".repeat(500), 128), ("\u{1}".repeat(500), 21)] {
+        let quota = WriteOp::SetQuota { prefix: bytes("queue/"), bytes: 20_480 };
+        let mut replica = Replica::after([quota]);
+        while replica.write(add("a")).is_ok() {}
+        let items = replica.items_in("q").len();
+        for _ in 0..2 {
+            let lengths = replica.fail_all(&error, &attempts(2));
+            assert_eq!((lengths.len(), lengths.last()), (items, Some(&kept)));
+            let used = replica.state.quotas().next().unwrap().1.used_bytes();
+            assert!(used <= 20_480 + 20_480 / 16, "{used}");
+            replica.make_due(NOW + 1_000);
+        }
+        assert_eq!(replica.items_in("q/dead").pop().unwrap().error.unwrap().len(), kept);
+    }
+}
+
+#[test]
+fn a_store_grows_by_at_most_4_mib_while_all_its_items_fail_with_long_errors() {
+    let mut replica = Replica::after((0..15_000).map(|_| add("a")));
+    let before = replica.state.summary().account.keys;
+    let lengths = replica.fail_all(&"e".repeat(600), &Retries::default());
+    assert_eq!((lengths.len(), lengths[0], lengths[14_999]), (15_000, 512, 128));
+    // A delayed item's key is 20 bytes longer.
+    let grown = replica.state.summary().account.keys - before - 15_000 * 20;
+    assert!(grown < (4 << 20) + 512, "{grown}");
+}
+
 #[test]
 fn claims_and_notes_earn_a_full_prefix_no_room_for_data() {
-    let quota = WriteOp::SetQuota { prefix: bytes("queue/"), bytes: 1_600 };
+    let quota = WriteOp::SetQuota { prefix: bytes("queue/"), bytes: 2_400 };
     let mut replica = Replica::after([quota, add("")]);
     for length in (1..50).map(|round| round * 300) {
         let item = replica.taken();
         if replica.write(together([acknowledge(&item), add(&"x".repeat(length))])).is_err() {
-            return assert!(length < 1_600, "{length}");
+            return assert!(length < 2_400, "{length}");
         }
     }
     panic!("the item grows without a limit");
@@ -578,7 +642,7 @@ proptest! {
             let view = |it: &Replica| {
                 let summary = it.state.summary();
                 let due_ms = it.state.timed().next_due_ms;
-                (it.counts(), it.items_in("q"), due_ms, summary.state_bytes, summary.hash)
+                (it.counts(), it.items_in("q"), due_ms, summary.state_bytes, summary.account, summary.hash)
             };
             prop_assert_eq!(view(&replica), view(&replica.reloaded()));
         }

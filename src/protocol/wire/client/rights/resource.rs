@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 
-use crate::wire::client::{KeyRange, Token};
+use crate::wire::client::{KeyRange, QueueKey, Token};
 
 const MARK: &[u8] = b"/(only)";
 const STORED_BYTES: usize = Token::PREFIX_BYTES + 1;
@@ -109,16 +109,26 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// Whether a key is a place in this lock or election, or a counter, an item or a claim of this
-    /// queue. Replicas must agree on the answer, so it must never change.
+    /// Whether a key is a place in this lock or election, or one of this queue's keys. Replicas
+    /// must agree on the answer, so it must never change.
     pub(crate) fn has_key(&self, key: &[u8]) -> bool {
         let Some(rest) = key.strip_prefix(self.common_prefix()) else { return false };
         match self.kind {
-            ResourceKind::Queue => is_of_queue(rest),
+            ResourceKind::Queue => is_of_queue(key, rest),
             ResourceKind::Lock | ResourceKind::Election => {
                 let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
                 (1..=PLACE_DIGITS).contains(&rest.len()) && rest.iter().all(is_digit)
             }
+        }
+    }
+
+    /// Like [`Self::has_key`], as version 0.8.0 answers.
+    pub(crate) fn had_key_in_0_8(&self, key: &[u8]) -> bool {
+        match self.kind {
+            ResourceKind::Queue => {
+                key.strip_prefix(self.common_prefix()).is_some_and(is_counter_item_or_claim)
+            }
+            ResourceKind::Lock | ResourceKind::Election => self.has_key(key),
         }
     }
 
@@ -172,16 +182,21 @@ impl Listing {
     pub fn shows(self, key: &[u8]) -> bool {
         let rest = key.get(self.prefix_bytes..).unwrap_or_default();
         match self.kind {
-            ResourceKind::Queue => is_of_queue(rest),
+            ResourceKind::Queue => is_of_queue(key, rest),
             // A hidden contender would share the lock, and etcd's clients accept any form of place.
             ResourceKind::Lock | ResourceKind::Election => !rest.contains(&b'/'),
         }
     }
 }
 
-/// Whether what follows `queue/NAME` makes the key a counter, item or claim of that queue or of its
-/// dead queue.
-fn is_of_queue(rest: &[u8]) -> bool {
+/// Whether a key belongs to a queue or to its dead queue. `rest` is what follows `queue/NAME` in it.
+fn is_of_queue(key: &[u8], rest: &[u8]) -> bool {
+    let item = rest.iter().rposition(|byte| *byte == b'/').and_then(|end| rest.get(..end));
+    is_counter_item_or_claim(rest)
+        || QueueKey::is_since_0_9(key) && item.is_some_and(is_counter_item_or_claim)
+}
+
+fn is_counter_item_or_claim(rest: &[u8]) -> bool {
     let rest = rest.strip_prefix(DEAD).unwrap_or(rest);
     match rest.strip_suffix(b"/taker").unwrap_or(rest) {
         [b'/', item @ ..] => item.len() == ITEM_DIGITS && item.iter().all(u8::is_ascii_digit),

@@ -61,7 +61,8 @@ fn only(kind: ResourceKind, name: &str) -> Grant {
 fn a_grant_of_a_queue_or_a_lock_covers_its_keys_and_none_of_a_neighbour() {
     let of_queue = |name: &str| {
         let item = format!("queue/{name}/{:019}", 7);
-        vec![format!("queue/{name}"), format!("{item}/taker"), item]
+        let parts = ["", "/taker", "/note", "/origin", "/due-001800000000000"];
+        parts.map(|part| format!("{item}{part}")).into_iter().chain([format!("queue/{name}")])
     };
     let of_lock = |name: &str| vec![format!("lock/{name}/{:016x}", 171), format!("lock/{name}/ab")];
     let (queue, lock) = (only(ResourceKind::Queue, "mail"), only(ResourceKind::Lock, "mail"));
@@ -166,6 +167,10 @@ fn a_listing_shows_no_key_of_a_nested_name() {
     for (listing, key, is_shown) in [
         (of_queue, "queue/mail/0000000000000000007", true),
         (of_queue, "queue/mail/0000000000000000007/taker", true),
+        (of_queue, "queue/mail/0000000000000000007/due-001800000000000", true),
+        (of_queue, "queue/mail/0000000000000000007/note", true),
+        (of_queue, "queue/mail/0000000000000000007/origin", true),
+        (of_queue, "queue/mail/2/0000000000000000007/note", false),
         (of_queue, "queue/mail/2", false),
         (of_queue, "queue/mail/2/0000000000000000007", false),
         (of_lock, "lock/mail/00000000000000ab", true),
