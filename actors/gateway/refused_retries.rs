@@ -48,7 +48,11 @@ impl Client {
         Ok(self.kept(op.clone(), id).map(|outcome| outcome.result))
     }
 
-    fn kept(&self, op: WriteOp, WriteId { session, id, acked }: WriteId) -> Option<Outcome> {
+    pub(super) fn kept(
+        &self,
+        op: WriteOp,
+        WriteId { session, id, acked }: WriteId,
+    ) -> Option<Outcome> {
         let session = session?.get();
         if let Err(failure) = self.gateway.node_status.shared.require_trust() {
             return Some(Outcome::failed(failure));

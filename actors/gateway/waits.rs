@@ -4,20 +4,29 @@ use std::time::Duration;
 
 use quorate_core::replica::refusals::leaving;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Success, Wait, WatchOp};
+use quorate_state::kv::WriteOp;
 use quorate_state::watch::Notice;
 use tokio::time::{sleep, timeout};
 
-use super::Client;
+use super::{Client, WriteId};
 use crate::budget::STREAM_BYTES;
 
 /// How often the caller's rights are checked while it waits.
 const RIGHTS_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a waiting take looks for the reply to another attempt with its id.
+const REPLY_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Client {
     /// Waits up to `time` to be woken for a ready item, and returns whether it was. Another client
-    /// may still take the item first. The request's slot is free meanwhile. Dropping the future
+    /// may still take the item first. The wait also ends once another attempt of `take` was executed,
+    /// since its claim is running out. The request's slot is free meanwhile. Dropping the future
     /// cancels the wait.
-    pub async fn wait_for_item(&self, queue: &str, time: Duration) -> Result<bool, Failure> {
+    pub async fn wait_for_item(
+        &self,
+        queue: &str,
+        (take, id): (&WriteOp, WriteId),
+        time: Duration,
+    ) -> Result<bool, Failure> {
         let wait = WatchOp::Wait(Wait::Item { queue: queue.to_owned() });
         let op = Op::Watch(wait.clone());
         self.may(&op).await?;
@@ -26,6 +35,7 @@ impl Client {
         let _memory = self.hold(STREAM_BYTES);
         let is_woken = tokio::select! {
             woken = timeout(time, self.await_wake(wait)) => woken.ok().transpose()?.is_some(),
+            () = self.execution_of(take, id), if id.session.is_some() => false,
             failure = self.loss_of_right(&op) => return Err(failure),
             () = self.gateway.node_status.shutdown_stage.leaving() => return Err(leaving()),
         };
@@ -54,6 +64,12 @@ impl Client {
                     _ => {}
                 }
             }
+        }
+    }
+
+    async fn execution_of(&self, op: &WriteOp, id: WriteId) {
+        while self.kept(op.clone(), id).is_none() {
+            sleep(REPLY_INTERVAL).await;
         }
     }
 

@@ -211,7 +211,7 @@ async fn take_within(
             () = hangup(request) => {
                 return Err(bad_request("the client has closed the connection: nothing was taken"));
             }
-            is_woken = client.wait_for_item(queue, left) => is_woken?,
+            is_woken = client.wait_for_item(queue, (&take, id), left) => is_woken?,
         };
         let reply = client.write(take.clone(), id).await?;
         let was_beaten = is_woken && matches!(reply, Success::Queue { item: None, .. });

@@ -72,19 +72,21 @@ async fn a_waiting_take_gets_a_later_item_and_its_retry_gets_the_same_at_once() 
         ask(node, "POST", &path, &[("Idempotency-Key", &format!("{session}/{id}"))], body).json()
     };
     let take = "op=take&wait_ms=60000&ttl_ms=600000";
-    let waiter = std::thread::spawn({
+    let began = Instant::now();
+    // The second is a retry that is sent while the first still waits.
+    let waiters = [(); 2].map(|()| {
         let (send, node) = (send.clone(), node.clone());
-        move || send(&node, 1, take, "")
+        std::thread::spawn(move || send(&node, 1, take, ""))
     });
     let has_arrived = async || {
         let metrics = ask(&node, "GET", "/metrics", &[], "").body;
-        metrics.contains("quorate_client_requests_total{operation=\"wait\"} 1").then_some(())
+        metrics.contains("quorate_client_requests_total{operation=\"wait\"} 2").then_some(())
     };
     wait_for("the take", TIMEOUT, has_arrived).await;
     assert_eq!(send(&node, 2, "op=put", "x"), send(&node, 2, "op=put", "x"));
-    let taken = waiter.join().unwrap();
+    let [taken, again] = waiters.map(|waiter| waiter.join().unwrap());
+    assert_eq!(again, taken);
     assert_eq!(taken["item"]["value"], "x");
-    let began = Instant::now();
     assert_eq!(send(&node, 1, take, ""), taken);
     assert!(began.elapsed().as_secs() < 60, "the retry has waited");
     assert_eq!(get(&node, "/v1/queues/jobs")["ready"], 0);
