@@ -105,7 +105,8 @@ fn hidden(address: &str, resolve: Resolver<'_>) -> Option<String> {
 }
 
 /// This machine's name, or an empty string if it cannot be read.
-fn host_name() -> String {
+#[must_use]
+pub fn host_name() -> String {
     let name = std::fs::read("/proc/sys/kernel/hostname")
         .or_else(|_| Command::new("uname").arg("-n").output().map(|output| output.stdout));
     normal_host(String::from_utf8_lossy(&name.unwrap_or_default()).trim())

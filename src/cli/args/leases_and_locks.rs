@@ -84,6 +84,18 @@ pub struct LockArgs {
     /// The lock's name
     #[arg(required_unless_present = "list")]
     pub name: Option<String>,
+    /// Run the command only if it has not succeeded in this period, such as 24h for a nightly job
+    /// that several machines start. The others wait, and take over if it fails or its machine dies.
+    /// Otherwise they exit with 0. A run may be a tenth of the period early
+    #[arg(long, value_name = "TIME", value_parser = milliseconds, requires = "command")]
+    #[arg(conflicts_with_all = ["slots", "list"])]
+    pub once_per: Option<u64>,
+    /// With --once-per, run the command even if it is not due
+    #[arg(long, requires = "once_per")]
+    pub force: bool,
+    /// Show the last run under --once-per, and when the next one is due
+    #[arg(long, conflicts_with_all = ["command", "wait", "list", "once_per", "force"])]
+    pub last_run: bool,
     /// How many clients may hold the lock at once. Another number than the holders' is refused
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1)]
     pub slots: usize,

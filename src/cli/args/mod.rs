@@ -210,7 +210,7 @@ pub enum Command {
         #[command(subcommand)]
         command: QueueCommand,
     },
-    /// Run a command while holding a lock
+    /// Run a command while holding a lock, or only once in a period
     Lock(LockArgs),
     /// Wait to win an election, then lead it until this command exits
     Elect(ElectArgs),

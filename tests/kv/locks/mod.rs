@@ -21,6 +21,7 @@ mod cancellation;
 mod commands;
 mod jobs;
 mod lists;
+mod once;
 mod refusals;
 mod wait_queues;
 mod waiting;

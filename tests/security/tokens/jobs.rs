@@ -78,6 +78,20 @@ async fn the_flags_in_a_refusal_give_the_right_on_an_open_connection() {
 }
 
 #[tokio::test]
+async fn a_token_for_a_lock_is_enough_to_run_its_job_once() {
+    let guarded = Guarded::start(1, "").await;
+    guarded.issue("cron", "--role writer --lock nightly");
+    guarded.issue("eye", "--role reader --lock nightly");
+    // The second job would fail if it ran.
+    let twice = "lock nightly --once-per 24h -- true, lock nightly --once-per 24h -- false";
+    guarded.expect_exits("cron", twice, 0);
+    guarded.expect_exits("cron", "lock nightly --once-per 24h --force -- false", 1);
+    guarded.expect_exits("eye", "lock nightly --last-run", 0);
+    let refused = guarded.run_as("cron", "lock weekly --once-per 7d -- true");
+    assert!(refused.code == Some(77) && refused.err.contains("`--lock weekly`"), "{refused:?}");
+}
+
+#[tokio::test]
 async fn a_prefix_that_ends_within_a_name_must_be_asked_for() {
     let guarded = Guarded::start(1, "").await;
     let refused = guarded.run_as("root", "token create team --role writer --prefix team1");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, Contender, Error, Held, Lock};
+use quorate_client::{Client, Contender, Held, Lock};
 use quorate_tools::text::{escape, shell_word};
 use serde_json::{Map, Value};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -12,9 +12,11 @@ use crate::cli::args::{Common, ElectArgs, LockArgs};
 use crate::cli::shared::connect::builder;
 use crate::cli::shared::job::StopSignals;
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, print_list};
+use once::Once;
 
 mod job;
 mod list_all;
+mod once;
 
 /// How long a waiter that gives up tries to leave the lock's queue. Long enough for a failover.
 const LEAVING: Duration = Duration::from_secs(3);
@@ -37,24 +39,57 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
     if args.list {
         return unless_ended(&mut endings, list(common, &lock)).await;
     }
+    if args.last_run {
+        return unless_ended(&mut endings, once::print_last_run(common, &client, &lock, name))
+            .await;
+    }
+    let once = wait(&client, &mut endings, Once::start(common, &client, name, args)).await?;
     let ask = async {
-        match args.wait {
-            Some(wait) => lock.acquire_within(Duration::from_millis(wait)).await,
-            None => lock.acquire().await.map(Some),
+        if let Some(once) = &once
+            && once.is_done().await?
+        {
+            return Ok(Turn::NotNeeded);
         }
+        let held = match args.wait {
+            Some(wait) => lock.acquire_within(Duration::from_millis(wait)).await?,
+            None => Some(lock.acquire().await?),
+        };
+        Ok::<_, Failed>(match (held, &once) {
+            (Some(held), _) => Turn::Held(Box::new(held)),
+            // The holder may only be finding out the same.
+            (None, Some(once)) if once.is_done().await.is_ok_and(|is_done| is_done) => {
+                Turn::NotNeeded
+            }
+            (None, _) => Turn::Missed,
+        })
     };
-    let Some(held) = wait(&client, &mut endings, ask).await? else {
-        let (name, word) = (escape(name.as_bytes()), shell_word(name));
-        if !leave(&client).await {
-            let text = format!("the lock \"{name}\" was not acquired in time, and no node answers");
-            return Err(Failed::new(exit::OVERLOADED, "locked", text));
-        }
-        let text = format!("somebody else has the lock \"{name}\": `quorate lock {word} --list`");
-        return Err(Failed::new(exit::OVERLOADED, "locked", text));
+    let done = match wait(&client, &mut endings, ask).await? {
+        Turn::Held(held) => work(common, *held, &mut endings, &args.command, once.as_ref()).await,
+        Turn::NotNeeded => Ok(()),
+        Turn::Missed => return Err(missed(&client, name).await),
     };
-    let done = work(common, held, &mut endings, &args.command).await;
     let _ = client.close().await;
     done
+}
+
+/// How the wait for a lock has ended.
+enum Turn {
+    Held(Box<Held>),
+    /// The job has already run in this period.
+    NotNeeded,
+    /// `--wait` is over.
+    Missed,
+}
+
+/// Leaves the queue, and says why the lock was not acquired.
+async fn missed(client: &Client, name: &str) -> Failed {
+    let (name, word) = (escape(name.as_bytes()), shell_word(name));
+    let text = if leave(client).await {
+        format!("somebody else has the lock \"{name}\": `quorate lock {word} --list`")
+    } else {
+        format!("the lock \"{name}\" was not acquired in time, and no node answers")
+    };
+    Failed::new(exit::OVERLOADED, "locked", text)
 }
 
 /// Runs `quorate elect`.
@@ -69,7 +104,7 @@ pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
         election = election.ttl(Duration::from_millis(ttl));
     }
     let held = wait(&client, &mut endings, election.campaign(args.value.clone())).await?;
-    let done = work(common, held, &mut endings, &args.command).await;
+    let done = work(common, held, &mut endings, &args.command, None).await;
     let _ = client.close().await;
     done
 }
@@ -98,10 +133,10 @@ pub async fn observe(common: &Common, name: &str) -> Result<(), Failed> {
 }
 
 /// Waits for the lock or for leadership. Leaves the queue if a signal or an error comes first.
-async fn wait<T>(
+async fn wait<T, E: Into<Failed>>(
     client: &Client,
     endings: &mut StopSignals,
-    turn: impl Future<Output = Result<T, Error>>,
+    turn: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Failed> {
     let turn = unless_ended(endings, turn).await;
     if turn.is_err() {
@@ -135,10 +170,12 @@ async fn work(
     held: Held,
     endings: &mut StopSignals,
     command: &[String],
+    once: Option<&Once<'_>>,
 ) -> Result<(), Failed> {
-    let done = match command.split_first() {
-        Some((program, words)) => job::run(common, &held, endings, program, words).await,
-        None => hold(&held, endings).await,
+    let done = match (command.split_first(), once) {
+        (Some((program, words)), Some(once)) => once.run(&held, endings, program, words).await,
+        (Some((program, words)), None) => job::run(common, &held, endings, program, words).await,
+        (None, _) => hold(&held, endings).await,
     };
     let released = held.finish().await;
     done.and(released.map_err(|_| lost("the lock was lost")))
