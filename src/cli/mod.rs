@@ -26,7 +26,7 @@ use cluster::{
     certs, checkpoints, configuration, events, members, node, playground, run_all_nodes,
     run_as_etcd, status, tokens, top,
 };
-use data::{expiry, export, history, import, keys, range, txn, watch};
+use data::{changes, expiry, export, history, import, keys, range, txn, watch};
 use locks::{lease, lock, queue};
 use repair::{backup, doctor, du, fsync_benchmark, migrate, quota, recover, restore, rollback};
 use shared::connect::{self, run as block_on};
@@ -89,6 +89,7 @@ fn uses_endpoints(command: &Command) -> bool {
             matches!(command, BackupCommand::Verify { .. } | BackupCommand::Show { .. })
         }
         Command::Export(args) => args.from.is_some(),
+        Command::History(args) => args.from.is_some(),
         _ => false,
     };
     !is_local && tls_and_token::is_needed(command)
@@ -139,7 +140,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Touch(args) => block_on(expiry::touch(common, &args)),
         Command::Queue { command } => block_on(queue::queue(common, &command)),
         Command::Watch(args) => block_on(watch::watch(common, &args)),
-        Command::History(args) => block_on(history::history(common, &args)),
+        Command::History(args) => changes::history(common, &args),
         Command::Lease { command } => block_on(lease::lease(common, &command)),
         Command::Lock(args) => block_on(lock::lock(common, &args)),
         Command::Elect(args) => block_on(lock::elect(common, &args)),

@@ -182,7 +182,7 @@ async fn every_command_retries_a_refusal_that_asks_for_that() {
         ("backup save --stale all.backup", "/v1/backup"),
         ("top --once", "/v1/top"),
         ("events", "/v1/events"),
-        ("history only --times", "/v1/history"),
+        ("history only --times", "/v1/changes"),
     ] {
         let refusals = AtomicUsize::new(0);
         let busy = front(cluster.endpoint(1), move |path| {

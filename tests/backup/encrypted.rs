@@ -29,6 +29,10 @@ async fn an_encrypted_backup_or_archive_shows_no_value_and_needs_its_key() {
     let follower = archive.follow(&cluster, &format!("--encrypt-to {public}"));
     archive.await_put(&cluster, "one").await;
     archive.await_put(&cluster, "value in the log").await;
+    let history =
+        |more: &str| run(archive.command(&cluster, &format!("history last --from DEST {more}")));
+    assert_eq!(history("").code, Some(77));
+    assert!(history(&format!("--identity {key}")).success().ends_with("\tvalue in the log\n"));
     for format in ["quorate", "etcd"] {
         let line = format!("backup save DEST.{format} --format {format} --encrypt-to {public}");
         run(archive.command(&cluster, &line)).success();

@@ -163,13 +163,11 @@ async fn a_token_with_a_prefix_learns_nothing_about_other_keys() {
 }
 
 #[test]
-fn history_warns_if_it_gets_the_changes_but_not_their_times() {
-    // The command uses both allowed connections to read and watch, so its request for the times is
-    // refused.
+fn history_has_the_times_also_at_a_node_with_few_connections() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 2\n");
     run(&cluster, "put k first").success();
     let history = run(&cluster, "history k --json");
-    assert!(history.err.contains("times and authors are left out"), "{}", history.text());
     let answer: Value = serde_json::from_str(&history.success()).unwrap();
     assert_eq!(answer["changes"][0]["revision"], 2);
+    assert!(answer["changes"][0]["time"].is_string(), "{answer}");
 }

@@ -151,7 +151,13 @@ const HTTP: Rules = &[
     ("GET /v1/leases", "owner=name after=number~ limit?"),
     ("GET /v1/locks", "prefix? limit?"),
     ("GET /v1/history", "key before=revision~ limit?"),
+    (
+        "GET /v1/changes",
+        "prefix|key since=revision~ until=revision~ by=name~ previous_of=name~ values=true/true? limit?",
+    ),
     ("GET /v1/revision", "time_ms=number"),
+    ("GET /v1/folder", "prefix"),
+    ("DELETE /v1/folder", "prefix revision? force=true/false?"),
     ("GET /v1/quotas", ""),
     ("PUT /v1/quotas", "prefix=key bytes=number"),
     ("DELETE /v1/quotas", "prefix"),

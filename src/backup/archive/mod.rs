@@ -21,6 +21,7 @@
 //! | the ending `.age` | [`crate::encryption`] |
 
 mod catalog;
+pub mod changes;
 mod checksum;
 mod file_names;
 pub mod follow;

@@ -311,6 +311,10 @@ impl Replay {
         self.state.applied()
     }
 
+    pub(super) fn state(&self) -> &StateMachine {
+        &self.state
+    }
+
     /// The goal's window, once the state has reached it. Earlier times do not matter.
     fn reached_window(&self) -> Option<Window> {
         self.window.filter(|window| self.state.revision() >= window.before.revision)
@@ -323,6 +327,17 @@ impl Replay {
         excerpt: &Excerpt,
         goal: Goal,
         more: &[StateStamp],
+    ) -> Result<bool, String> {
+        self.advance_and(excerpt, goal, more, &mut |_| ())
+    }
+
+    /// Like [`Self::advance`], and calls `inspect` after each entry.
+    pub(super) fn advance_and(
+        &mut self,
+        excerpt: &Excerpt,
+        goal: Goal,
+        more: &[StateStamp],
+        inspect: &mut dyn FnMut(&StateMachine),
     ) -> Result<bool, String> {
         let mut marks: Vec<&StateStamp> = excerpt.head.marks.iter().chain(more).collect();
         marks.sort_by_key(|mark| mark.index);
@@ -347,7 +362,7 @@ impl Replay {
                 return Ok(false);
             }
             let Some(entry) = entries.next() else { break };
-            if !self.apply(entry, goal)? {
+            if !self.apply(entry, goal, inspect)? {
                 return Ok(false);
             }
         }
@@ -357,7 +372,12 @@ impl Replay {
     }
 
     /// Returns whether the goal is still ahead.
-    fn apply(&mut self, entry: &Entry, goal: Goal) -> Result<bool, String> {
+    fn apply(
+        &mut self,
+        entry: &Entry,
+        goal: Goal,
+        inspect: &mut dyn FnMut(&StateMachine),
+    ) -> Result<bool, String> {
         let index = entry.index;
         if index != self.state.applied().next() || entry.term < self.state.position().term {
             return Err(format!("entry {index} is out of order"));
@@ -390,7 +410,7 @@ impl Replay {
         let is_at_goal =
             matches!(goal, Goal::Revision(revision) if revision == self.revision_before);
         let before = is_at_goal.then(|| self.state.point_in_time());
-        self.replay.apply(&mut self.state, entry);
+        self.replay.apply_and(&mut self.state, entry, inspect);
         self.has_wrong_time |= is_wrong && self.state.revision() > self.revision_before;
         if !matches!(goal, Goal::Revision(revision) if self.state.revision() > revision) {
             return Ok(true);

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use quorate_core::log_feed::{Excerpt, FORMAT, Head, StateStamp};
 use quorate_protocol::random::Random;
 use quorate_protocol::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
-use quorate_protocol::wire::client::{AccessOp, Grant, Token};
+use quorate_protocol::wire::client::{AccessOp, Grant, KeyRange, Token};
 use quorate_state::kv::backup::Writer;
-use quorate_state::kv::{Command, StateMachine, WriteOp};
+use quorate_state::kv::{ChangeQuery, Command, StateMachine, WriteOp};
 use tempfile::TempDir;
 
 use super::catalog::Catalog;
+use super::changes::{ArchivedChanges, Listed};
 use super::file_names::{File, Kind, Moment, TimelineId};
 use super::inspect::faults;
 use super::manifest::Manifest;
@@ -24,6 +25,7 @@ use super::restore_point::Goal;
 use super::storage::{self, write_whole};
 use super::verify::verify;
 use crate::encryption::Identities;
+use crate::{BackupInput, Error, Observer, Progress};
 
 const STORE: StoreId = StoreId(7);
 const SEEDS: u64 = 12;
@@ -330,4 +332,67 @@ fn a_damaged_end_keeps_the_revocations_before_it_and_causes_a_warning() {
     sample.damage(last);
     let (tokens, warned) = restored(&sample);
     assert!(tokens == 1 && warned.contains("are unknown"), "{tokens}: {warned}");
+}
+
+struct Silent;
+
+impl Observer for Silent {
+    fn warn(&self, _: &str) {}
+
+    fn note(&self, _: &str) {}
+
+    fn step(&self, _: &'static str, _: u64) -> Box<dyn Progress> {
+        unreachable!("a list of changes reports no progress")
+    }
+
+    fn records(&self, total: u64) -> Box<dyn Progress> {
+        self.step("", total)
+    }
+}
+
+impl Sample {
+    /// The revisions of the listed changes, whether a gap was named, and the revision at the end.
+    fn changes(&self, since: u64, until: u64) -> (Vec<u64>, bool, u64) {
+        let identities = Box::new(|| Ok(Identities::default()));
+        let source = BackupInput { path: self.dir.path(), identities, to: None, line: None };
+        let query = ChangeQuery { since, until, ..ChangeQuery::of(KeyRange::all()) };
+        let (mut revisions, mut has_gap) = (Vec::new(), false);
+        let mut archive = ArchivedChanges::open(&Silent, &source).unwrap();
+        let reached = archive.list::<Error>(&query, &mut |listed| {
+            match listed {
+                Listed::Change(change) => revisions.extend(change.stamp.map(|_| change.revision)),
+                Listed::Gap(_) => has_gap = true,
+            }
+            Ok(())
+        });
+        (revisions, has_gap, reached.unwrap().end.revision)
+    }
+}
+
+#[test]
+fn every_change_of_a_period_is_listed_once_with_its_time() {
+    for seed in 0..SEEDS {
+        let sample = Sample::new(seed, 1 + seed % 2);
+        let last = sample.mark(ENTRIES).revision;
+        for (since, until) in [(1, u64::MAX), (2 + seed, last), (9, 9 + seed)] {
+            let (revisions, has_gap, _) = sample.changes(since, until);
+            assert!(revisions.into_iter().eq(since.max(2)..=until.min(last)), "seed {seed}");
+            assert!(!has_gap, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_damaged_log_leaves_out_no_change_without_a_gap_or_an_early_end() {
+    let mut gaps = 0;
+    for seed in 0..SEEDS {
+        let mut sample = Sample::new(seed, 1);
+        let file = sample.some_log();
+        sample.damage(file);
+        let (revisions, has_gap, end) = sample.changes(1, u64::MAX);
+        assert!(revisions.is_sorted_by(|one, next| one < next), "seed {seed}");
+        assert_eq!(revisions.into_iter().eq(2..=end), !has_gap, "seed {seed}");
+        gaps += u64::from(has_gap);
+    }
+    assert!(gaps > 0);
 }

@@ -1,10 +1,8 @@
-//! The arguments of `lease`, `session`, `history`, `lock` and `elect`.
+//! The arguments of `lease`, `session`, `lock` and `elect`.
 
 use clap::{Args, Subcommand};
 use quorate_tools::text::{milliseconds, waiting};
 
-use super::Escapes;
-use super::past_time::{PastTime, past_time};
 use crate::cli::args::value_parsers::{lease_id, write_id};
 
 /// The subcommands of `lease`.
@@ -60,22 +58,6 @@ pub enum SessionCommand {
         #[arg(value_name = "SESSION:ID", value_parser = write_id)]
         write: (u64, u64),
     },
-}
-
-/// The arguments of `history`.
-#[derive(Debug, Args)]
-pub struct HistoryArgs {
-    /// The key
-    pub key: String,
-    /// Print only the changes before this time: 14:03, -10m or a full date
-    #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
-    pub at: Option<PastTime>,
-    /// Begin each line with the time and the author, also if the output is not a terminal
-    #[arg(long)]
-    pub times: bool,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
 }
 
 /// The arguments of `lock`.

@@ -108,6 +108,7 @@ mod compatibility_check;
 mod config_and_certs;
 mod events;
 pub(crate) mod help;
+mod history;
 mod import_export;
 mod keys;
 mod leases_and_locks;
@@ -132,12 +133,13 @@ pub use backup::{
 pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs};
 pub use config_and_certs::{CertsCommand, ConfigCommand, InitArgs, Signing, Trust, Validity};
 pub use events::EventsArgs;
+pub use history::HistoryArgs;
 pub use import_export::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
 pub use keys::{
     AppendArgs, CasArgs, DelArgs, Freshness, GetArgs, IncrArgs, PutArgs, TouchArgs, TtlArgs,
     WatchArgs,
 };
-pub use leases_and_locks::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
+pub use leases_and_locks::{ElectArgs, LeaseCommand, LockArgs, SessionCommand};
 pub use members::{AddArgs, LeaderCommand, MemberCommand, ReplaceArgs};
 pub use migrate::MigrateArgs;
 pub use playground::{Chaos, PlaygroundArgs};
@@ -196,7 +198,7 @@ pub enum Command {
     Touch(TouchArgs),
     /// Print changes to keys as they happen
     Watch(WatchArgs),
-    /// Print the past changes of a key
+    /// List who changed a key or a prefix, and when
     History(HistoryArgs),
     /// Manage leases: keys attached to a lease are removed when it expires
     Lease {
@@ -284,7 +286,7 @@ pub enum Command {
     Import(ImportArgs),
     /// Check that the store matches an imported file
     Verify(VerifyArgs),
-    /// Undo the changes to a prefix, from the history or from a backup
+    /// Undo the changes to a prefix, or one token's writes, from the history or from a backup
     Rollback(RollbackArgs),
     /// Show what uses the most space
     Du(DuArgs),

@@ -91,6 +91,7 @@ fn may_be_empty(command: &Command, arg: &Arg) -> bool {
             (command.get_name(), arg.get_id().as_str()),
             ("put" | "append" | "cas", "value" | "expect")
                 | ("ls" | "du" | "export" | "range" | "watch", "prefix" | "named_prefix")
+                | ("history", "prefix")
                 | ("range", "start" | "end")
                 | ("lock" | "elect" | "etcd", "command" | "flags")
         )

@@ -4,6 +4,7 @@ use jiff::civil::{DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Span, Timestamp, ZonedDateTime};
+use quorate_state::kv::TICK_MS;
 
 const FORMS: &str = "write a time such as 14:03, 14:03:20, -10m, \"2026-01-31 14:03\" or \
                      2026-01-31T14:03:00Z";
@@ -22,6 +23,14 @@ impl PastTime {
     /// Whether the user gave no date, so that this machine's clock chose the day.
     pub(crate) fn lacks_date(&self) -> bool {
         is_time_of_day(&self.written)
+    }
+
+    /// The start of this time's tenth of a second, which is the precision of the history.
+    pub(crate) fn rounded_down(&self) -> Self {
+        let time_ms = self.local.timestamp().as_millisecond();
+        let start = Timestamp::from_millisecond(time_ms - time_ms % TICK_MS.cast_signed());
+        let local = start.unwrap_or_default().to_zoned_datetime(self.local.time_zone().clone());
+        Self { local, ..self.clone() }
     }
 }
 

@@ -1,5 +1,7 @@
 //! The commands that read and write keys.
 
+pub mod changes;
+mod delete_folder;
 pub mod expiry;
 pub mod export;
 pub mod history;
@@ -11,6 +13,5 @@ pub(crate) mod pattern_hints;
 pub mod range;
 pub(crate) mod read_ahead;
 pub mod txn;
-mod versions;
 pub mod watch;
 mod watch_exec;

@@ -9,6 +9,7 @@ pub mod job;
 pub(crate) mod out_file;
 pub mod output;
 pub mod panics;
+pub(crate) mod past_changes;
 pub mod records;
 pub(crate) mod report_pages;
 pub(crate) mod revision_at_time;

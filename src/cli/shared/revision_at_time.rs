@@ -104,7 +104,7 @@ pub(crate) fn revision_at(common: &Common, time: &PastTime, to: Purpose) -> Resu
         let start = oldest_ms.map(|ms| format!(": it begins at {}", local(ms))).unwrap_or_default();
         let text = format!(
             "the history does not reach back to {time}{start}. `export` and `rollback` can read a \
-             backup with --from"
+             backup with --from, and `history` an archive"
         );
         return Err(Failed::new(exit::NO, "compacted", text));
     };

@@ -19,11 +19,13 @@ use crate::ui::Collector;
 mod authentication;
 mod backups;
 mod body;
+mod changes;
 mod conditional_writes;
 mod etags;
 pub(crate) mod events;
 mod expiry;
 mod fast_path;
+mod folders;
 pub(crate) mod force_move_member;
 pub(crate) mod idempotency;
 mod increments;
@@ -106,6 +108,8 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let scope = pages.into_iter().fold(scope, Scope::service);
     let scope =
         usage_queries::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
+    let scope = scope.service(folders::route());
+    let scope = scope.service(changes::route());
     let no_path = web::to(move || responses::no_path(keys, page));
     let scope = scope.service(force_move_member::route()).default_service(no_path);
     if !keys {

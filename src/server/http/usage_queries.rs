@@ -34,7 +34,7 @@ pub(super) fn routes() -> [Resource; 5] {
     ]
 }
 
-fn route(path: &str, known: &'static [&str], survey: Survey) -> Resource {
+pub(super) fn route(path: &str, known: &'static [&str], survey: Survey) -> Resource {
     at(path, READ).get(move |request, web, body| serve(request, web, body, known, survey))
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn serve(
     respond(answer.await)
 }
 
-fn count(params: &Params, name: &str, usual: u64) -> Result<usize, Failure> {
+pub(super) fn count(params: &Params, name: &str, usual: u64) -> Result<usize, Failure> {
     match params.number(name)?.unwrap_or(usual) {
         count @ 1..=MOST_ROWS => Ok(usize::try_from(count).unwrap_or(usize::MAX)),
         _ => Err(bad_request(format!("`{name}` must be from 1 to {MOST_ROWS}"))),

@@ -124,12 +124,18 @@ pub use data::ranges::Page;
 pub(crate) use data::touches::Touch;
 pub use dirty_records::Changes;
 pub use executor::authorizer::newest_access;
-pub use history::retention::Reach;
+pub use history::listing::{
+    ChangeCursor, ChangeLister, ChangePage, ChangeQuery, PastChange, PastEntry,
+};
+pub use history::reach::{Cut, Reach};
+pub use history::retention::Limit;
 pub use history::timestamps::{RevisionAt, Stamp, TICK_MS, due_time};
+pub use history::undo_forecast::NoUndo;
 pub use history::{ChangeCounts, History, KeyChange};
 pub use quotas::Quota;
 pub use read::count_cache::{Counts, KnownCount};
 pub use read::etcd_range::{Order, Selection};
+pub use read::folder_deletion::FolderDeletion;
 pub use read::inventory::{Folder, Folders, Holder, Holding};
 pub use read::op::ReadOp;
 pub use read::result::Found;

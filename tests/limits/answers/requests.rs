@@ -140,7 +140,7 @@ impl Request {
     pub(super) fn check(&self, mut found: Entries) -> Result<(), Failed> {
         let is_right = match self.call {
             // These have formats of their own, which other tests check.
-            Call::Backup | Call::Log | Call::Usage => {
+            Call::Backup | Call::Log | Call::Usage | Call::Changes => {
                 content_bytes(&found) >= content_bytes(&self.expected)
             }
             Call::Watch | Call::Observe => found.starts_with(&self.expected),
@@ -295,6 +295,7 @@ fn path(call: Call, key: &[u8], prefix: &str, Target { revision, store, .. }: Ta
         (Call::Range, 0) => format!("/v1/kv?prefix={prefix}"),
         (Call::Range, _) => format!("/v1/kv?prefix={prefix}&revision={revision}"),
         (Call::Usage, _) => format!("/v1/usage?prefix={prefix}&limit=10000"),
+        (Call::Changes, _) => format!("/v1/changes?prefix={prefix}&values=true&limit=10000"),
         (Call::Backup, _) => "/v1/backup".to_owned(),
         (Call::Log, _) => format!("/v1/log?store={store}&after=0"),
         _ => panic!("{call:?} has no path"),

@@ -55,6 +55,7 @@ pub(super) enum Call {
     User,
     Users,
     Usage,
+    Changes,
     Backup,
     /// From its first entry.
     Log,
@@ -128,6 +129,7 @@ const TABLE: &[(Values, Call, &[Protocol])] = &[
     (LongKeys, Call::LeaseKeys, &[Native, Grpc, Json]),
     (LongKeys, Call::WriteTxn, &[Grpc]),
     (LongKeys, Call::Usage, &[Http]),
+    (LongKeys, Call::Changes, &[Http]),
     (Records, Call::Leases, &[Grpc, Native]),
     (Records, Call::Tokens, &[Native]),
     (Records, Call::Resolve, &[Native]),

@@ -39,7 +39,7 @@ const ANSWERED: [(&str, u16); 15] = [
     ("/ui/main.js", 200),
 ];
 
-const REFUSED: [(&str, &str); 33] = [
+const REFUSED: [(&str, &str); 36] = [
     ("GET", STALE_READ),
     ("GET", "/v1/kv/tenant-a"),
     ("PUT", "/v1/kv/tenant-a"),
@@ -63,7 +63,10 @@ const REFUSED: [(&str, &str); 33] = [
     ("GET", "/v1/leases"),
     ("GET", "/v1/locks"),
     ("GET", "/v1/history?key=tenant-a"),
+    ("GET", "/v1/changes?prefix=tenant"),
     ("GET", "/v1/revision?time_ms=1"),
+    ("GET", "/v1/folder?prefix=a"),
+    ("DELETE", "/v1/folder?prefix=a&revision=1"),
     ("GET", "/v1/quotas"),
     ("PUT", "/v1/quotas?prefix=a&bytes=1"),
     ("DELETE", "/v1/quotas?prefix=a"),

@@ -27,6 +27,7 @@ async fn a_monitor_sees_the_cluster_and_no_key() {
     guarded.expect_exits("eye", CHANGES, 77);
     let reads = "get secret, ls, export, history secret, lease list, backup save all.backup";
     guarded.expect_exits("eye", reads, 77);
+    assert_eq!(guarded.run_as("eye", "history --since 1").success(), "");
     assert!(!guarded.run_as("eye", "du").success().contains("secret"));
     assert_eq!(guarded.http(1, "GET /metrics", Some(&secret)).await.0, 200);
     let node = Gateway::at(guarded.cluster.endpoint(1)).with("Authorization", &secret);
@@ -154,6 +155,9 @@ async fn a_token_for_a_queue_or_a_lock_neither_lists_nor_watches_a_nested_one() 
         mailer.call(Op::Range(items), None).await.unwrap(),
         Success::Range { entries, count: 1, .. } if entries.len() == 1
     );
+    root.queue("mail").put_after("later", std::time::Duration::from_secs(3_600)).await.unwrap();
+    let exported = guarded.run_as("mailer", "export queue/mail/0").success();
+    assert!(exported.contains("later") && !exported.contains("salaries"), "{exported}");
     let _held = root.lock("mail/x").acquire().await.unwrap();
     // `lock/mail/` to `lock/mail0`, alone and beside a write of `lock/mail/1`.
     let places = json!({"key": "bG9jay9tYWlsLw==", "range_end": "bG9jay9tYWlsMA=="});

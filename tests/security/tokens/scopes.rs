@@ -86,6 +86,8 @@ async fn a_command_that_is_refused_says_so() {
     for (name, line, is_partial) in [
         ("team", "du b", true),
         ("team", "du a/", false),
+        ("team", "history --prefix b", true),
+        ("team", "history --prefix a/", false),
         ("team", "quota list", true),
         ("team", "lock --list", true),
         ("root", "lock --list", false),
@@ -99,7 +101,12 @@ async fn a_command_that_is_refused_says_so() {
 async fn a_refusal_names_the_token() {
     let guarded = Guarded::start(1, "").await;
     let team = guarded.issue("team", "--role admin --prefix a/");
-    for request in ["GET /v1/kv/b", "GET /v1/history?key=b", "GET /v1/leases?owner=root"] {
+    for request in [
+        "GET /v1/kv/b",
+        "GET /v1/history?key=b",
+        "GET /v1/changes?key=b",
+        "GET /v1/leases?owner=root",
+    ] {
         let (_, said) = guarded.http(1, request, Some(&team)).await;
         assert!(said.contains(r#"token \"team\" (admin of \"a/\") may not"#), "{request}: {said}");
     }

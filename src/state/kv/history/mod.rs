@@ -62,11 +62,14 @@ mod contradictions;
 pub(super) mod encoding;
 pub(super) mod evicted_deletes;
 mod index;
+pub(super) mod listing;
 mod lost_values;
 mod range_deletes;
+pub(super) mod reach;
 mod repack;
 pub(super) mod retention;
 pub(super) mod timestamps;
+pub(super) mod undo_forecast;
 mod watch_access;
 
 pub use change::KeyChange;

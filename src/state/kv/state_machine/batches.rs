@@ -7,8 +7,6 @@
 //! quota and the history leave free. Beyond that, this node gives them up. Waiting is no way out: the
 //! entry that shortens the history comes later in the log.
 
-use std::slice;
-
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::Entry;
 use quorate_protocol::wire::client::OpResult;
@@ -54,8 +52,22 @@ impl Replay {
     /// # Panics
     /// See [`StateMachine::apply`].
     pub fn apply(&mut self, state: &mut StateMachine, entry: &Entry) {
-        let written = state.apply_all(slice::from_ref(entry), &mut self.0, 0, |_, _| ());
-        written.expect("nothing is written without room");
+        self.apply_and(state, entry, &mut |_| ());
+    }
+
+    /// Like [`apply`](Self::apply), and calls `inspect` while all changes of the entry are in memory.
+    ///
+    /// # Panics
+    /// See [`StateMachine::apply`].
+    pub fn apply_and(
+        &mut self,
+        state: &mut StateMachine,
+        entry: &Entry,
+        inspect: &mut dyn FnMut(&StateMachine),
+    ) {
+        state.apply(entry);
+        inspect(state);
+        state.shed_old_values(&mut self.0, 0).expect("nothing is written without room");
     }
 }
 
@@ -80,16 +92,22 @@ impl StateMachine {
             while !part.is_empty() {
                 let applied = self.apply_until(part, |_, _| false, &mut done);
                 part = part.split_at(applied).1;
-                if !self.history().is_open() {
-                    self.trim_history();
-                }
                 let left = written.as_ref().map_or(0, |sum| room.saturating_sub(*sum as u64));
-                let added = spill.add(self.take_replaced(), left);
+                let added = self.shed_old_values(spill, left);
                 written = written.and_then(|sum| Ok(sum + added?));
-                self.bound_old_values(spill);
             }
         }
         written
+    }
+
+    /// Drops evicted changes, and writes at most `room` bytes of replaced values. Returns how many.
+    fn shed_old_values(&mut self, spill: &mut Spill, room: u64) -> Result<usize, StoreError> {
+        if !self.history().is_open() {
+            self.trim_history();
+        }
+        let added = spill.add(self.take_replaced(), room);
+        self.bound_old_values(spill);
+        added
     }
 
     /// Applies the first entries, for as long as readers can wait. It stops after a little work, before an

@@ -18,11 +18,13 @@ use crate::kv::command::write::WriteOp;
 use crate::kv::copy::CopyState;
 use crate::kv::data::ranges::Page;
 use crate::kv::data::touches::Touches;
+use crate::kv::history::listing::{ChangeLister, ChangeQuery};
 use crate::kv::history::{History, KeyChange};
 use crate::kv::key_map::PREFETCH_MIN_KEYS;
 use crate::kv::quotas::Quota;
 use crate::kv::read::count_cache::KnownCount;
 use crate::kv::read::etcd_range::Selection;
+use crate::kv::read::folder_deletion::FolderDeletion;
 use crate::kv::read::inventory::{Folders, Holder, Holding};
 use crate::kv::read::line::Line;
 use crate::kv::read::op::ReadOp;
@@ -358,6 +360,18 @@ impl StateMachine {
         self.inventory().held(most, most_keys)
     }
 
+    /// Plans to delete the keys under these prefixes, except those that were written after the
+    /// revision `counted_at`. The prefixes must be in order, and none may begin with another.
+    #[must_use]
+    pub fn folder_deletion<'a>(
+        &'a self,
+        prefixes: &'a [Bytes],
+        counted_at: Option<u64>,
+    ) -> FolderDeletion<'a> {
+        let size = self.totals().account().total();
+        FolderDeletion::new(&self.data, self.history(), size, prefixes, counted_at)
+    }
+
     /// Lists the `most` largest folders, up to `depth` slashes after `prefix`. Only keys that
     /// `rights` may read are counted.
     #[must_use]
@@ -369,6 +383,13 @@ impl StateMachine {
         rights: &Rights,
     ) -> Folders<'a> {
         self.inventory().usage(prefix, depth, most, rights)
+    }
+
+    /// Lists past changes of the keys that `rights` may read.
+    #[must_use]
+    pub fn changes<'a>(&'a self, query: &'a ChangeQuery, rights: &'a Rights) -> ChangeLister<'a> {
+        let (history, items) = (self.history(), self.data.map());
+        ChangeLister { history, items, access: &self.access, query, rights }
     }
 
     /// Lists everything except keys that counts towards the quota, the largest first.
