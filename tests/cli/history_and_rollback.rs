@@ -23,7 +23,7 @@ pub(super) fn json(cluster: &Cluster, line: &str) -> Value {
 }
 
 /// A time after all earlier writes, and before all later ones. Times are precise to 0.1 s.
-fn between_writes() -> Timestamp {
+pub(super) fn between_writes() -> Timestamp {
     let next =
         Timestamp::from_millisecond((Timestamp::now().as_millisecond() / 100 + 1) * 100).unwrap();
     wait_until("the next tenth of a second", || Timestamp::now() > next);
@@ -98,7 +98,7 @@ async fn a_prefix_of_100_000_keys_comes_back_under_load_from_the_history_and_fro
     }
     load.finish_without_failures(&cluster.client().await).await;
     let logs: String = (1..=3).map(|id| cluster.last_lines(id, usize::MAX)).collect();
-    assert!(logs.contains("from 127.0.0.1: delete from \"app/000000\""), "{logs}");
+    assert!(logs.contains("from 127.0.0.1: delete the prefix \"app/\""), "{logs}");
     (1..=3).for_each(|id| cluster.kill(id));
     assert!(run(&cluster, "export app/ --from DIR/backup").success() == all);
     assert_eq!(run(&cluster, "export app/00001 --from DIR/backup").success().lines().count(), 10);

@@ -1,5 +1,6 @@
 //! The command line: its input, output, exit codes and advice.
 
+mod authors;
 mod bench;
 mod du_and_locks;
 mod events;
@@ -8,6 +9,7 @@ mod first_steps;
 mod folders;
 mod history_and_rollback;
 mod inputs;
+mod large_deletes;
 mod leases;
 mod playground;
 mod scripting;

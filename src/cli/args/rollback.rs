@@ -11,13 +11,15 @@ use super::{Escapes, Identity};
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("source").required(true).multiple(true))]
 #[command(group = clap::ArgGroup::new("plan").conflicts_with_all(["prefix", "pattern", "missing_only", "to", "from"]))]
+#[command(group = clap::ArgGroup::new("author").multiple(true).conflicts_with_all(["plan", "missing_only", "force", "other_cluster"]))]
 // clap's synopsis would leave out the prefix, which only a plan makes needless.
 #[command(override_usage = "\
     quorate rollback [OPTIONS] <--prefix <PREFIX>|--pattern <PATTERN>> <--to <WHEN>|--from <BACKUP>>\n       \
+    quorate rollback [OPTIONS] --by <NAME> [--since <WHEN>]\n       \
     quorate rollback [OPTIONS] <--resume <PLAN>|--undo <PLAN>>")]
 pub struct RollbackArgs {
     /// Undo the changes to keys with this prefix. It may be repeated
-    #[arg(long, required_unless_present_any = ["pattern", "plan"])]
+    #[arg(long, required_unless_present_any = ["pattern", "plan", "by"])]
     pub prefix: Vec<String>,
     /// Undo the changes to keys that match: `*` matches any bytes except `/`, and `**` matches `/`
     /// too. It may be repeated
@@ -26,7 +28,20 @@ pub struct RollbackArgs {
     /// Go back to this revision, or to this time: 14:02, -10m or a full date
     #[arg(long, group = "source", value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
     pub to: Option<Then>,
-    /// Go back to this backup or snapshot of etcd, or to this archive at the point given by --to
+    /// Undo only the writes of the token or user with this name: on all keys, unless you name some
+    #[arg(long, groups = ["source", "author"], value_name = "NAME")]
+    pub by: Option<String>,
+    /// With --by, begin with this revision or at this time, as `history` does [default: after --to,
+    /// or else at the store's start]
+    #[arg(long, group = "author", value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
+    #[arg(requires = "by", conflicts_with = "to")]
+    pub since: Option<Then>,
+    /// With --by, keep the token's writes after this revision or time
+    #[arg(long, group = "author", value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
+    #[arg(requires = "by")]
+    pub until: Option<Then>,
+    /// Go back to this backup or snapshot of etcd, or to this archive at the point given by --to. With
+    /// --by, read the older changes from this archive
     #[arg(long, group = "source", value_name = "BACKUP")]
     pub from: Option<PathBuf>,
     /// Accept a backup of another cluster, or of this one before a restore
@@ -69,6 +84,16 @@ pub enum Then {
     Revision(u64),
     /// A time.
     Time(PastTime),
+}
+
+impl Then {
+    /// The argument, as the user has written it.
+    pub(crate) fn written(&self) -> String {
+        match self {
+            Self::Revision(revision) => revision.to_string(),
+            Self::Time(time) => time.written.clone(),
+        }
+    }
 }
 
 impl std::fmt::Display for Then {

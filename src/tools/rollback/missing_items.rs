@@ -41,8 +41,8 @@ impl HeldItem {
     }
 }
 
-/// The nodes give a delayed item a new number if its own is in use when it is due. So with `force`, a
-/// ready item comes back as one that is overdue.
+/// The nodes give a delayed item a new number if its own is in use. So with `force`, a ready
+/// item comes back as one that is overdue.
 fn displaced(change: Change, force: bool) -> Change {
     let key = match QueueKey::parse(&change.key) {
         Some(key) if force && key.part == QueuePart::Item => {
@@ -54,11 +54,13 @@ fn displaced(change: Change, force: bool) -> Change {
     Change { key, action, earlier: change.earlier, now: None, seen: 0 }
 }
 
-fn place_of(key: &[u8]) -> Option<(&str, u64)> {
+/// The queue and the number of an item's key.
+pub(super) fn place_of(key: &[u8]) -> Option<(&str, u64)> {
     QueueKey::parse(key).map(|key| (key.queue, key.number))
 }
 
-fn has_value(key: &[u8]) -> bool {
+/// Whether a key holds the value of an item.
+pub(super) fn has_value(key: &[u8]) -> bool {
     QueueKey::parse(key)
         .is_some_and(|it| matches!(it.part, QueuePart::Item | QueuePart::Delayed(_)))
 }

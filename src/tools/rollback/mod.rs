@@ -1,23 +1,26 @@
-//! Brings keys back to an earlier state, by new writes.
+//! Brings keys back to an earlier state, or undoes one author's writes (`by_author/`), by new writes.
 //!
 //! It compares, saves a plan, and then writes from that plan. So it can be stopped anywhere: the same
 //! command finds the plan, and goes on.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_backup::BackupInput;
 use quorate_client::{Builder, KeyValue, Limits};
+use quorate_protocol::types::StoreId;
 
-use self::missing_items::HeldItem;
-use self::plan::{Leases, Planner};
+use self::plan::Planner;
 use self::plan_file::Writer;
 use crate::backup_entries::each_entry;
 use crate::runtime::block_on;
 use crate::text::escape;
 use crate::{Cause, Error, Frontend};
 
+pub use self::by_author::{Author, AuthorWrites};
 pub use self::plan::{Action, Change};
 pub use self::plan_file::{Head, Reader};
 pub use self::plan_folder::Folder;
@@ -25,6 +28,7 @@ pub use self::plan_folder::Folder;
 pub use self::selection::Wanted;
 pub use self::write::Written;
 
+mod by_author;
 mod missing_items;
 mod plan;
 mod plan_file;
@@ -33,8 +37,8 @@ mod plan_folder;
 mod selection;
 mod write;
 
-/// A write is retried for at least this long, so that a failover does not interrupt the rollback.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// A request is retried for at least this long, so that a failover does not interrupt the rollback.
+pub const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this time, repeating a command may mean a new rollback, so its plan is not resumed.
 const SAME_MEANING: Duration = Duration::from_secs(3_600);
 
@@ -42,6 +46,8 @@ const SAME_MEANING: Duration = Duration::from_secs(3_600);
 pub struct Options {
     /// The revision or the time, as it was written. It only identifies the command.
     pub to: Option<String>,
+    /// The author and the period, as they were written. They only identify the command.
+    pub by: Option<String>,
     /// The backup. It only identifies the command.
     pub from: Option<PathBuf>,
     /// The plan to undo, instead of going back to an earlier state.
@@ -101,10 +107,12 @@ impl<'a> Rollback<'a> {
 
     /// Identifies the command and its store.
     fn hash(&self, wanted: &Wanted) -> u64 {
-        let Options { to, from, undo, missing_only, force, .. } = self.options;
+        let Options { to, by, from, undo, missing_only, force, .. } = self.options;
 
         let files = [from, undo].map(|it| it.as_ref().and_then(|it| std::path::absolute(it).ok()));
-        let words = format!("{:?} {wanted:?} {to:?} {files:?} {missing_only} {force}", self.store);
+        let by = by.as_deref().unwrap_or_default();
+        let words =
+            format!("{:?} {wanted:?} {to:?} {files:?} {missing_only} {force}{by}", self.store);
         xxhash_rust::xxh3::xxh3_64(words.as_bytes())
     }
 
@@ -163,15 +171,67 @@ impl<'a> Rollback<'a> {
         let (mut head, earlier) = self.read(&earlier, &name)?;
         if self.options.undo.is_some() {
             head.source = "the state before a rollback".to_owned();
+            head.listed_until = None;
         }
         block_on(async {
             let client = self.builder.clone().sessionless(true).connect().await?;
-            let plan = Writer::new(plan, &folder, &head)?;
-            let leases = Leases::new(&client);
-            let planner =
-                Planner { options: self.options, leases, plan, item: HeldItem::default() };
-            planner.compare(earlier, head.wanted.entries(&client, 0)).await
+            let planner = Planner::new(self.options, &client, Writer::new(plan, &folder, &head)?);
+            match self.options.undo {
+                Some(_) => planner.undo(&client, earlier).await,
+                None => planner.compare(earlier, head.wanted.entries(&client, 0)).await,
+            }
         })
+    }
+
+    /// Whether the cluster has this store.
+    pub fn is_of(&self, store: StoreId) -> bool {
+        store.0 == self.store.1
+    }
+
+    /// Begins to collect an author's writes, for [`make_plan_by`](Self::make_plan_by).
+    ///
+    /// # Errors
+    /// If the folder for plans cannot be written.
+    pub fn collect(&self, author: Author, wanted: Wanted) -> Result<AuthorWrites, Error> {
+        Ok(AuthorWrites::new(author, wanted, self.folder.scratch()?, self.folder.name()))
+    }
+
+    /// Writes to `plan` what undoes an author's writes. They were collected from all changes up to
+    /// the revision `listed_until`.
+    ///
+    /// # Errors
+    /// If a request fails, or the plan cannot be saved.
+    pub fn make_plan_by(
+        &self,
+        writes: AuthorWrites,
+        listed_until: u64,
+        plan: &File,
+        patience: Duration,
+    ) -> Result<(), Error> {
+        let Author { name, since, until } = &writes.author;
+        let source = format!(
+            "the state without the writes of \"{}\" in revisions {since} to {}",
+            escape(name.as_bytes()),
+            listed_until.min(*until)
+        );
+        let wanted = writes.wanted.clone();
+        let head = Head { store: self.store, wanted, source, listed_until: Some(listed_until) };
+        let folder = self.folder.name();
+        let in_part = block_on(async {
+            let client =
+                self.builder.clone().sessionless(true).deadline(patience).connect().await?;
+            let planner = Planner::new(self.options, &client, Writer::new(plan, &folder, &head)?);
+            by_author::plan::make(writes, &client, planner).await
+        })?;
+        if let Some(first) = in_part.first() {
+            self.frontend.warn(&format!(
+                "writes of several keys at once are undone only in part, because others have \
+                 written some of their keys since. There are {} such writes, and `quorate history \
+                 --since {first} --until {first}` shows the first",
+                in_part.len()
+            ));
+        }
+        Ok(())
     }
 
     /// How many transactions a plan takes.
@@ -183,11 +243,20 @@ impl<'a> Rollback<'a> {
         batches.try_fold(0, |count, batch| batch.map(|_| count + 1))
     }
 
-    /// Writes the changes of a plan.
+    /// Writes the changes of a plan. Leaves out the keys that were `deleted` since it was made, each
+    /// at the given revision.
     ///
     /// # Errors
     /// If a request fails. The plan can then be applied again.
-    pub fn apply(&self, changes: Reader<'_>, timeout: Duration) -> Result<Written, Error> {
+    pub fn apply(
+        &self,
+        changes: Reader<'_>,
+        deleted: &BTreeMap<Bytes, u64>,
+        timeout: Duration,
+    ) -> Result<Written, Error> {
+        // No key has the revision that deleted it, so the condition on such a key fails.
+        let seen = |change: &Change| deleted.get(&change.key).copied().unwrap_or(change.seen);
+        let changes = changes.map(|change| change.map(|it| Change { seen: seen(&it), ..it }));
         // Use a new connection: the user may have taken longer to confirm than a session lasts.
         block_on(async {
             let client =
@@ -207,7 +276,7 @@ impl<'a> Rollback<'a> {
             }
             EarlierState::Revision(revision) => (*revision, format!("revision {revision}")),
         };
-        let head = Head { store: self.store, wanted, source };
+        let head = Head { store: self.store, wanted, source, listed_until: None };
         let (file, name) = (self.folder.scratch()?, self.folder.name());
         let mut writer = Writer::new(&file, &name, &head)?;
         let mut without_keys = head.wanted.clone();

@@ -3,16 +3,20 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use quorate_client::{Client, Error as ClientError, ErrorCode, KeyValue};
 use quorate_protocol::types::LeaseId;
 use quorate_state::kv::WaitQueueKind;
 use serde::{Deserialize, Serialize};
 
 use super::Options;
-use super::missing_items::HeldItem;
+use super::missing_items::{HeldItem, has_value};
 use super::plan_file::{Reader, Writer};
 use super::selection::Entries;
 use crate::Error;
+
+/// How many keys are read at once, where a rollback does not read whole ranges.
+pub(super) const READS_IN_FLIGHT: usize = 64;
 
 /// What happens to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -23,6 +27,10 @@ pub enum Action {
     Overwrite,
     /// Created since: removed.
     Remove,
+    /// Written in turns by the token and by others: set to what those wrote last.
+    Revert,
+    /// The token replaced a value whose lease has ended: removed.
+    RemoveExpired,
     /// Deleted and written again: left alone without `--force`.
     KeepRewritten,
     /// Changed during the rollback: left alone.
@@ -37,20 +45,36 @@ pub enum Action {
     KeepTaken,
     /// A deleted item of a queue, whose number another item has now: left alone without `--force`.
     KeepDisplaced,
+    /// Written by others after the token: left alone.
+    KeepOvertaken,
+    /// An item of the token that a worker holds or has finished: left alone.
+    KeepWorked,
+    /// An item that a rollback has brought back, and that has left its key: not undone.
+    KeepMoved,
+    /// Not written and not shown. The other keys of its item are written only if it is unchanged.
+    Guard,
 }
 
 impl Action {
     /// Whether the key is written.
     pub fn writes(self) -> bool {
-        matches!(self, Self::Restore | Self::Overwrite | Self::Remove)
+        self.removes() || matches!(self, Self::Restore | Self::Overwrite | Self::Revert)
+    }
+
+    /// Whether the key is removed.
+    pub fn removes(self) -> bool {
+        matches!(self, Self::Remove | Self::RemoveExpired)
+    }
+
+    /// Whether a report names all such keys, and not only the first few.
+    pub fn is_always_named(self) -> bool {
+        matches!(self, Self::KeepChanged | Self::KeepOvertaken | Self::KeepWorked | Self::KeepMoved)
     }
 
     /// Whether the key is left alone because somebody else has written it.
     pub fn is_conflict(self) -> bool {
-        matches!(
-            self,
-            Self::KeepRewritten | Self::KeepChanged | Self::KeepTaken | Self::KeepDisplaced
-        )
+        self.is_always_named()
+            || matches!(self, Self::KeepRewritten | Self::KeepTaken | Self::KeepDisplaced)
     }
 
     /// Its name in JSON, and what it means.
@@ -59,6 +83,17 @@ impl Action {
             Self::Restore => ("restore", "deleted since: brought back"),
             Self::Overwrite => ("overwrite", "changed since: set to the earlier value and lease"),
             Self::Remove => ("remove", "created since: removed"),
+            Self::Revert => ("revert", "written in turns with others: set to what they wrote last"),
+            Self::RemoveExpired => {
+                ("remove_expired", "written over a value whose lease has ended: removed")
+            }
+            Self::KeepOvertaken => ("overtaken", "written by others afterwards: left alone"),
+            Self::KeepWorked => ("worked", "of items that a worker has taken: left alone"),
+            Self::KeepMoved => (
+                "moved",
+                "of items that were renumbered, delayed or finished since: see `quorate queue show`",
+            ),
+            Self::Guard => ("guard", "only compared"),
             Self::KeepRewritten => {
                 ("rewritten", "deleted and written again: left alone without --force")
             }
@@ -121,7 +156,19 @@ impl Change {
         self.earlier.as_ref().map_or(0, |earlier| earlier.lease)
     }
 
-    fn write(&self) -> Action {
+    /// Whether the key is a place in a lock or an election, or was one.
+    pub(super) fn is_of_lock(&self) -> bool {
+        let is_place =
+            |it: &Version| WaitQueueKind::of(&self.key, LeaseId::new(it.lease)).is_some();
+        self.earlier.iter().chain(&self.now).any(is_place)
+    }
+
+    /// Whether it writes a key that did not exist when it was compared.
+    pub(super) fn brings_back(&self) -> bool {
+        self.action.writes() && self.seen == 0
+    }
+
+    pub(super) fn write(&self) -> Action {
         match (&self.earlier, &self.now) {
             (Some(_), Some(_)) => Action::Overwrite,
             (Some(_), None) => Action::Restore,
@@ -132,15 +179,18 @@ impl Change {
 
 /// Makes a plan.
 pub(super) struct Planner<'a> {
-    pub(super) options: &'a Options,
+    options: &'a Options,
     pub(super) leases: Leases<'a>,
     pub(super) plan: Writer<'a>,
-    pub(super) item: HeldItem,
+    item: HeldItem,
 }
 
-impl Planner<'_> {
-    /// Compares the current entries with the `earlier` ones. For `--undo`, the earlier entries come
-    /// from the plan that is undone.
+impl<'a> Planner<'a> {
+    pub(super) fn new(options: &'a Options, client: &'a Client, plan: Writer<'a>) -> Self {
+        Self { options, leases: Leases::new(client), plan, item: HeldItem::default() }
+    }
+
+    /// Compares the current entries with the `earlier` ones.
     pub(super) async fn compare(
         mut self,
         earlier: Reader<'_>,
@@ -158,10 +208,7 @@ impl Planner<'_> {
             }
             let seen = found.as_ref().map_or(0, |entry| entry.mod_revision);
             let now = found.map(Version::of);
-            match self.options.undo {
-                Some(_) => self.undo(then, now, seen).await?,
-                None => self.roll_back(Change { now, seen, ..then }).await?,
-            }
+            self.roll_back(Change { now, seen, ..then }).await?;
         }
         while let Some(entry) = current.next(None).await? {
             self.created(entry).await?;
@@ -171,9 +218,6 @@ impl Planner<'_> {
     }
 
     async fn created(&mut self, entry: KeyValue) -> Result<(), Error> {
-        if self.options.undo.is_some() {
-            return Ok(());
-        }
         let (key, seen) = (entry.key.clone(), entry.mod_revision);
         let now = Some(Version::of(entry));
         self.roll_back(Change { key, action: Action::Remove, earlier: None, now, seen }).await
@@ -204,11 +248,9 @@ impl Planner<'_> {
 
     async fn decide(&mut self, change: Change) -> Result<(), Error> {
         let Options { missing_only, force, .. } = *self.options;
-        let is_place =
-            |it: &Version| WaitQueueKind::of(&change.key, LeaseId::new(it.lease)).is_some();
         let action = match (&change.earlier, &change.now) {
             (_, Some(_)) if missing_only => return Ok(()),
-            (then, now) if then.iter().chain(now).any(is_place) => Action::KeepLock,
+            _ if change.is_of_lock() => Action::KeepLock,
             (Some(then), Some(now)) if then.lease == 0 && now.lease != 0 && !force => {
                 Action::KeepTaken
             }
@@ -221,30 +263,60 @@ impl Planner<'_> {
         self.add(Change { action, ..change }).await
     }
 
-    async fn undo(&mut self, done: Change, now: Option<Version>, seen: u64) -> Result<(), Error> {
-        if !done.action.writes() {
-            return Ok(());
+    /// Compares the keys that the plan `done` has written with what it wrote.
+    pub(super) async fn undo(mut self, client: &Client, done: Reader<'_>) -> Result<(), Error> {
+        let written = done.filter(|it| !it.as_ref().is_ok_and(|it| !it.action.writes()));
+        let compare = async |done: Result<Change, Error>| {
+            let done = done?;
+            let found = current(client, &done.key).await?;
+            Ok::<_, Error>((done, found))
+        };
+        let mut all = stream::iter(written).map(&compare).buffered(READS_IN_FLIGHT);
+        while let Some(next) = all.next().await {
+            let (done, (now, seen)) = next?;
+            // Under another key, the item may still be in its queue.
+            if done.brings_back() && now.is_none() && has_value(&done.key) {
+                self.add_unwritten(Action::KeepMoved, done)?;
+                continue;
+            }
+            let is_ours = is_same(done.earlier.as_ref(), now.as_ref());
+            let change = Change { earlier: done.now, now, seen, ..done };
+            let action =
+                if is_ours || self.options.force { change.write() } else { Action::KeepRewritten };
+            self.add(Change { action, ..change }).await?;
         }
-        let is_ours = is_same(done.earlier.as_ref(), now.as_ref());
-        let change = Change { earlier: done.now, now, seen, ..done };
-        let action =
-            if is_ours || self.options.force { change.write() } else { Action::KeepRewritten };
-        self.add(Change { action, ..change }).await
+        self.plan.finish()
     }
 
-    async fn add(&mut self, mut change: Change) -> Result<(), Error> {
+    /// Adds a key, unless it is as it was.
+    pub(super) async fn add(&mut self, change: Change) -> Result<(), Error> {
         if is_same(change.earlier.as_ref(), change.now.as_ref()) {
             return Ok(());
         }
-        // Without its lease, a key that was meant to expire would stay forever.
-        if change.action.writes() && self.leases.has_ended(change.lease()).await? {
-            change.action = Action::KeepExpired;
-        }
         if !change.action.writes() {
-            (change.earlier, change.now) = (None, None);
+            return self.add_unwritten(change.action, change);
+        }
+        // Without its lease, a key that was meant to expire would stay forever.
+        if self.leases.has_ended(change.lease()).await? {
+            return self.add_unwritten(Action::KeepExpired, change);
         }
         self.plan.add(&change)
     }
+
+    /// Adds a key without its values.
+    pub(super) fn add_unwritten(&mut self, action: Action, change: Change) -> Result<(), Error> {
+        self.plan.add(&Change { action, earlier: None, now: None, ..change })
+    }
+}
+
+/// What a key holds now, and its `mod_revision`; 0 if it does not exist.
+pub(super) async fn current(
+    client: &Client,
+    key: &Bytes,
+) -> Result<(Option<Version>, u64), ClientError> {
+    let entry = client.get(key.clone()).await?.entry;
+    let seen = entry.as_ref().map_or(0, |entry| entry.mod_revision);
+    Ok((entry.map(Version::of), seen))
 }
 
 /// Asks once for each lease whether it has ended.

@@ -1,11 +1,13 @@
-//! The file of a plan: a head, the changes in the order of their keys, and a checksum, in MessagePack.
+//! The file of a plan: a head, the changes, and a checksum, in MessagePack.
 //!
 //! A rollback's own writes may push the earlier values out of the history, so it writes from this
 //! file. The file also has the values that it replaces, for `--undo`.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Seek, Write};
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
@@ -25,6 +27,10 @@ pub struct Head {
     pub wanted: Wanted,
     /// Describes the earlier state that the plan goes back to.
     pub source: String,
+    /// For a plan that was made from a list of changes: the list's last revision. Stored plans need
+    /// the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listed_until: Option<u64>,
 }
 
 /// Writes a plan. `name` is for messages.
@@ -86,6 +92,15 @@ impl<'a> Reader<'a> {
         Ok((reader.read()?, reader))
     }
 
+    /// The keys that the plan brings back.
+    ///
+    /// # Errors
+    /// If the plan is damaged.
+    pub fn missing_keys(self) -> Result<BTreeSet<Bytes>, Error> {
+        let missing = self.filter(|it| it.as_ref().map_or(true, Change::brings_back));
+        missing.map(|change| Ok(change?.key)).collect()
+    }
+
     fn read<T: Serialize + DeserializeOwned>(&mut self) -> Result<T, Error> {
         let item = rmp_serde::from_read(&mut self.input).map_err(|_| self.damaged())?;
         self.hash.update(&encoded(&item));
@@ -130,7 +145,8 @@ mod tests {
     #[test]
     fn every_changed_byte_and_every_cut_is_noticed() {
         let file = tempfile::tempfile().unwrap();
-        let head = Head { store: (1, 2), wanted: Wanted::default(), source: "revision 7".into() };
+        let source = "revision 7".to_owned();
+        let head = Head { store: (1, 2), wanted: Wanted::default(), source, listed_until: None };
         let earlier = Some(Version { value: "value".into(), lease: 3, created: 4 });
         let change =
             Change { key: "k".into(), action: Action::Restore, earlier, now: None, seen: 0 };

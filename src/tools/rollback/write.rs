@@ -1,4 +1,5 @@
-//! Writes the changes of a plan in transactions. Each key is written only if it is unchanged.
+//! Writes the changes of a plan in transactions. Each key is written only if it is unchanged, and the
+//! keys of a queue's item only together.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -6,8 +7,9 @@ use std::iter::Peekable;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use quorate_client::{Client, Error as ClientError, ErrorCode, Limits, Txn};
+use quorate_client::{Client, Error as ClientError, ErrorCode, KeyValue, Limits, Txn};
 
+use super::missing_items::place_of;
 use super::plan::{Action, Change, Leases, Version, is_same};
 use crate::Error;
 use crate::text::escape;
@@ -19,44 +21,83 @@ const BATCH_BYTES: u64 = 1 << 20;
 /// The size of a comparison and a write, apart from their key and value.
 const OVERHEAD_BYTES: usize = 160;
 
+/// One key, or the keys of one item.
+type Unit = Vec<Change>;
+
 /// Groups the changes that need a write into transactions. Fails if the cluster would refuse a key.
 pub(super) fn batches(
     changes: impl Iterator<Item = Result<Change, Error>>,
     limits: Limits,
-) -> impl Iterator<Item = Result<Vec<Change>, Error>> {
-    let mut writes =
-        changes.filter(|it| !it.as_ref().is_ok_and(|it| !it.action.writes())).peekable();
+) -> impl Iterator<Item = Result<Vec<Unit>, Error>> {
+    let is_sent = |it: &Change| it.action.writes() || it.action == Action::Guard;
+    let mut sent = changes.filter(move |it| it.as_ref().map_or(true, is_sent)).peekable();
+    let units = std::iter::from_fn(move || {
+        sent.peek()?;
+        Some(next_unit(&mut sent, &limits))
+    });
+    let writes = |unit: &Unit| unit.iter().any(|it| it.action.writes());
+    let mut units = units.filter(move |it| it.as_ref().map_or(true, writes)).peekable();
     std::iter::from_fn(move || {
-        writes.peek()?;
-        Some(next_batch(&mut writes, &limits))
+        units.peek()?;
+        Some(next_batch(&mut units, &limits))
     })
 }
 
-fn next_batch(
-    writes: &mut Peekable<impl Iterator<Item = Result<Change, Error>>>,
+fn length(version: Option<&Version>) -> usize {
+    version.map_or(0, |it| it.value.len())
+}
+
+fn sent_bytes(change: &Change) -> u64 {
+    (2 * change.key.len() + length(change.earlier.as_ref()) + OVERHEAD_BYTES) as u64
+}
+
+/// An item is split only if no request can hold it.
+fn next_unit(
+    changes: &mut Peekable<impl Iterator<Item = Result<Change, Error>>>,
     limits: &Limits,
-) -> Result<Vec<Change>, Error> {
-    let length = |version: &Option<Version>| version.as_ref().map_or(0, |it| it.value.len());
-    // Count the longer of the two values, because the replaced one is in memory too.
-    let size = |it: &Change| {
-        (2 * it.key.len() + length(&it.earlier).max(length(&it.now)) + OVERHEAD_BYTES) as u64
+) -> Result<Unit, Error> {
+    let mut unit = Unit::new();
+    let belongs = |unit: &Unit, next: &Change| {
+        place_of(&next.key).is_some_and(|place| place_of(&unit[0].key) == Some(place))
+            && (unit.len() as u64) < limits.txn_ops
+            && unit.iter().chain([next]).map(sent_bytes).sum::<u64>() <= limits.request_bytes
     };
-    let mut batch = Vec::new();
-    let mut room = limits.request_bytes.min(BATCH_BYTES);
-    while (batch.len() as u64) < limits.txn_ops
-        && let Some(change) =
-            writes.next_if(|it| batch.is_empty() || !it.as_ref().is_ok_and(|it| size(it) > room))
+    while let Some(change) =
+        changes.next_if(|it| unit.is_empty() || it.as_ref().is_ok_and(|it| belongs(&unit, it)))
     {
         let change = change?;
-        let value_bytes = length(&change.earlier) as u64;
+        let value_bytes = length(change.earlier.as_ref()) as u64;
         if change.key.len() as u64 > limits.key_bytes || value_bytes > limits.value_bytes {
             let key = escape(&change.key);
             return Err(Error::usage(format!(
                 "\"{key}\" exceeds limits.key_bytes or limits.value_bytes. Nothing was written"
             )));
         }
-        room = room.saturating_sub(size(&change));
-        batch.push(change);
+        unit.push(change);
+    }
+    Ok(unit)
+}
+
+fn next_batch(
+    units: &mut Peekable<impl Iterator<Item = Result<Unit, Error>>>,
+    limits: &Limits,
+) -> Result<Vec<Unit>, Error> {
+    // Count the longer of the two values, because the replaced one is in memory too.
+    let held = |it: &Change| {
+        sent_bytes(it) + length(it.now.as_ref()).saturating_sub(length(it.earlier.as_ref())) as u64
+    };
+    let size = |unit: &Unit| unit.iter().map(held).sum::<u64>();
+    let mut batch = Vec::new();
+    let mut bytes_left = limits.request_bytes.min(BATCH_BYTES);
+    let mut keys_left = limits.txn_ops;
+    while let Some(unit) = units.next_if(|it| {
+        let fits = |unit: &Unit| size(unit) <= bytes_left && unit.len() as u64 <= keys_left;
+        batch.is_empty() || it.as_ref().map_or(true, fits)
+    }) {
+        let unit = unit?;
+        bytes_left = bytes_left.saturating_sub(size(&unit));
+        keys_left = keys_left.saturating_sub(unit.len() as u64);
+        batch.push(unit);
     }
     Ok(batch)
 }
@@ -74,7 +115,7 @@ pub struct Written {
 
 pub(super) async fn write(
     client: &Client,
-    batches: impl Iterator<Item = Result<Vec<Change>, Error>>,
+    batches: impl Iterator<Item = Result<Vec<Unit>, Error>>,
 ) -> Result<Written, Error> {
     let writes = stream::iter(batches).map(async |batch| Ok(write_batch(client, batch?).await?));
     let add = async |mut all: Written, one: Written| {
@@ -88,39 +129,86 @@ pub(super) async fn write(
 
 /// If a transaction's conditions fail, reads its keys: an earlier run or another client may have
 /// written them.
-async fn write_batch(client: &Client, mut batch: Vec<Change>) -> Result<Written, ClientError> {
+async fn write_batch(client: &Client, mut batch: Vec<Unit>) -> Result<Written, ClientError> {
     let mut written = Written::default();
     while !batch.is_empty() {
-        match client.transaction(batch.iter().fold(Txn::new(), guarded)).await {
+        match client.transaction(batch.iter().flatten().fold(Txn::new(), guarded)).await {
             Ok(done) if done.succeeded => {
                 return Ok(Written { revision: done.revision, ..written });
             }
             Ok(_) | Err(ClientError::NotExecuted { code: ErrorCode::NotFound, .. }) => {}
             Err(error) => return Err(error),
         }
-        let found =
-            try_join_all(batch.iter().map(async |it| client.get(it.key.clone()).await)).await?;
+        let reads = batch.iter().flatten().map(async |it| client.get(it.key.clone()).await);
+        let reads = try_join_all(reads).await?;
+        let revision = reads.iter().map(|read| read.revision).max().unwrap_or(0);
+        let mut found = reads.into_iter().map(|read| read.entry);
         let mut leases = Leases::new(client);
-        for (change, read) in std::mem::take(&mut batch).into_iter().zip(found) {
-            let seen = read.entry.as_ref().map_or(0, |entry| entry.mod_revision);
-            if is_same(change.earlier.as_ref(), read.entry.map(Version::of).as_ref()) {
-                written.revision = written.revision.max(read.revision);
-                written.already += 1;
-            } else if seen != change.seen {
-                written.left.insert(change.key, Action::KeepChanged);
-            } else if leases.has_ended(change.lease()).await? {
-                written.left.insert(change.key, Action::KeepExpired);
-            } else {
-                batch.push(change);
-            }
+        let already = written.already;
+        for unit in std::mem::take(&mut batch) {
+            let compared =
+                unit.into_iter().zip(&mut found).map(|(it, now)| (Progress::of(&it, now), it));
+            let rest = what_is_left(compared.collect(), &mut leases, &mut written).await?;
+            batch.extend(rest.iter().any(|it| it.action.writes()).then_some(rest));
+        }
+        if written.already > already {
+            written.revision = written.revision.max(revision);
         }
     }
     Ok(written)
 }
 
-fn guarded(txn: Txn, Change { key, earlier, seen, .. }: &Change) -> Txn {
+/// What has become of a key since it was compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Unchanged,
+    /// It has what the plan would write.
+    Done,
+    Changed,
+}
+
+impl Progress {
+    fn of(change: &Change, entry: Option<KeyValue>) -> Self {
+        let seen = entry.as_ref().map_or(0, |entry| entry.mod_revision);
+        let now = entry.map(Version::of);
+        if change.action.writes() && is_same(change.earlier.as_ref(), now.as_ref()) {
+            Self::Done
+        } else if seen == change.seen {
+            Self::Unchanged
+        } else {
+            Self::Changed
+        }
+    }
+}
+
+/// Returns the changes of a unit that can still be sent, and records the others in `written`.
+async fn what_is_left(
+    unit: Vec<(Progress, Change)>,
+    leases: &mut Leases<'_>,
+    written: &mut Written,
+) -> Result<Unit, ClientError> {
+    let is_changed = unit.iter().any(|(progress, _)| *progress == Progress::Changed);
+    let mut rest = Unit::new();
+    for (progress, change) in unit {
+        if change.action == Action::Guard {
+            rest.push(change);
+        } else if is_changed {
+            written.left.insert(change.key, Action::KeepChanged);
+        } else if progress == Progress::Done {
+            written.already += 1;
+        } else if leases.has_ended(change.lease()).await? {
+            written.left.insert(change.key, Action::KeepExpired);
+        } else {
+            rest.push(change);
+        }
+    }
+    Ok(rest)
+}
+
+fn guarded(txn: Txn, Change { key, action, earlier, seen, .. }: &Change) -> Txn {
     let txn = txn.if_mod_revision(key.clone(), *seen);
     match earlier {
+        _ if *action == Action::Guard => txn,
         Some(Version { value, lease: 0, .. }) => txn.put(key.clone(), value.clone()),
         Some(Version { value, lease, .. }) => txn.put_on(*lease, key.clone(), value.clone()),
         None => txn.delete(key.clone()),

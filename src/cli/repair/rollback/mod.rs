@@ -1,4 +1,4 @@
-//! `rollback`: brings keys back to an earlier state, by new writes.
+//! `rollback`: brings keys back to an earlier state, or undoes one token's writes, by new writes.
 
 use std::fs::File;
 use std::path::Path;
@@ -16,6 +16,7 @@ use crate::cli::shared::output::Failed;
 use crate::cli::shared::revision_at_time::{self, Purpose};
 use crate::cli::shared::stderr::say;
 
+mod by_author;
 mod report;
 
 struct RollbackCommand<'a> {
@@ -31,14 +32,16 @@ struct RollbackCommand<'a> {
 pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
     let keys =
         |all: &[String]| all.iter().map(|it| key(it, &args.escapes)).collect::<Result<_, _>>();
-    let wanted = Wanted { prefixes: keys(&args.prefix)?, patterns: keys(&args.pattern)? };
-    let to = args.to.as_ref().map(|to| match to {
-        Then::Revision(revision) => revision.to_string(),
-        Then::Time(time) => time.written.clone(),
-    });
+    let mut wanted = Wanted { prefixes: keys(&args.prefix)?, patterns: keys(&args.pattern)? };
+    if args.by.is_some() && wanted.covering().is_empty() {
+        wanted.patterns.push("**".into());
+    }
+    let [to, since, until] =
+        [&args.to, &args.since, &args.until].map(|it| it.as_ref().map(Then::written));
     let RollbackArgs { other_cluster, missing_only, force, dry_run, .. } = *args;
     let options = Options {
         to,
+        by: args.by.as_ref().map(|name| format!("{name:?} {since:?} {until:?}")),
         from: args.from.clone(),
         undo: args.undo.clone(),
         other_cluster,
@@ -60,7 +63,10 @@ impl RollbackCommand<'_> {
             return if is_confirmed { self.execute(&plan, &path) } else { Ok(()) };
         }
         let (draft, _unfinished) = rollback.folder.draft(*common)?;
-        rollback.make_plan(wanted, &self.earlier_state()?, draft.as_file())?;
+        match &args.by {
+            Some(name) => self.plan_by(name, wanted, draft.as_file())?,
+            None => rollback.make_plan(wanted, &self.earlier_state()?, draft.as_file())?,
+        }
         if self.ask(draft.as_file(), &rollback.folder.name())? {
             self.execute(&rollback.folder.save(draft, &path)?, &path)?;
         }
@@ -105,7 +111,7 @@ impl RollbackCommand<'_> {
             _ => {}
         }
         let keys = counted(summary.count(Action::writes));
-        let removed = summary.count(|action| action == Action::Remove);
+        let removed = summary.count(Action::removes);
         let question =
             format!("change {keys} under {} (removing {removed} of them)?", head.wanted.shown());
         confirm(&question, args.yes).map(|()| true)
@@ -113,10 +119,11 @@ impl RollbackCommand<'_> {
 
     fn execute(&self, plan: &File, path: &Path) -> Result<(), Failed> {
         let name = path.to_string_lossy();
+        self.record(&self.rollback.read(plan, &name)?.0, "begins");
+        let deleted = self.deleted_again(plan, &name);
         let (head, changes) = self.rollback.read(plan, &name)?;
-        self.record(&head, "begins");
         let timeout = Duration::from_millis(self.common.timeout_ms);
-        let written = self.rollback.apply(changes, timeout).map_err(Failed::from);
+        let written = deleted.and_then(|it| Ok(self.rollback.apply(changes, &it, timeout)?));
         let again = format!(
             "run the same command again, or `quorate rollback --resume {}`",
             quorate_tools::text::shell_word(&name)

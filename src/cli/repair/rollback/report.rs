@@ -19,16 +19,19 @@ pub(super) const SHOWN: usize = 10;
 pub(super) struct PlanReport(BTreeMap<Action, (usize, Vec<Bytes>)>);
 
 impl PlanReport {
-    /// Keeps the names of up to `most` keys of each kind, and of all `KeepChanged` keys. A key that
+    /// Keeps the names of up to `most` keys of each kind, and of all that are always named. A key that
     /// `written` lists as left alone counts as that, and not as planned.
     pub(super) fn of(plan: Reader<'_>, written: &Written, most: usize) -> Result<Self, Failed> {
         let mut groups: BTreeMap<_, (usize, Vec<Bytes>)> = BTreeMap::new();
         for change in plan {
             let change = change?;
+            if change.action == Action::Guard {
+                continue;
+            }
             let action = written.left.get(&change.key).copied().unwrap_or(change.action);
             let (count, keys) = groups.entry(action).or_default();
             *count += 1;
-            if keys.len() < most || action == Action::KeepChanged {
+            if keys.len() < most || action.is_always_named() {
                 keys.push(change.key);
             }
         }
