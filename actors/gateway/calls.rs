@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_core::gateway::{
     RenewalCheck, Way, WriteRoute, check_renewal, is_lack_of_space_or_level, shown,
 };
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 use super::client::{Client, WriteId};
 use super::{Batch, status_of, unexpected};
 use crate::messages::reply::{Outcome, Reply};
+use crate::monitoring::audit::describe_folder;
 
 /// After this time without an answer, an HTTP request's outcome is reported as unknown.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
@@ -24,7 +26,16 @@ const CHECKS: u32 = 20;
 
 impl Client {
     /// Executes a write at most once.
-    pub async fn write(&self, op: WriteOp, id: WriteId) -> OpResult {
+    pub fn write(&self, op: WriteOp, id: WriteId) -> impl Future<Output = OpResult> {
+        self.write_audited(op, id, &[])
+    }
+
+    /// Executes a write that deletes the keys under these prefixes. It is audited however few they are.
+    pub async fn delete_folder(&self, op: WriteOp, id: WriteId, prefixes: &[Bytes]) -> OpResult {
+        self.write_audited(op, id, prefixes).await
+    }
+
+    async fn write_audited(&self, op: WriteOp, id: WriteId, folder: &[Bytes]) -> OpResult {
         self.settle_token().await?;
         self.refresh(|caller| caller.may_write(&op)).await?;
         if id.session.is_some() && self.caller().is_ok_and(|it| it.may_write(&op).is_err()) {
@@ -43,7 +54,10 @@ impl Client {
         }
         self.reserve(self.expected_of_write(&op)).await?;
         let _turn = self.take_work(&op).await?;
-        let outcome = self.send(|batch, reply| _ = batch.write(op, id, reply)).await;
+        let audited = |reply: Reply| {
+            reply.audited(describe_folder(folder).map(|what| self.act(&what).if_any()))
+        };
+        let outcome = self.send(|batch, reply| _ = batch.write(op, id, audited(reply))).await;
         self.note_work(&outcome);
         let result = outcome.result;
         self.permits.is_committed.update(|is_committed| is_committed || result.is_ok());

@@ -232,6 +232,11 @@ impl Gateway {
         self.node_status.shared.applied_summary().history
     }
 
+    /// This node's settings for the history.
+    pub fn history_policy(&self) -> quorate_core::capacity::Policy {
+        self.node_status.shared.capacities().policy()
+    }
+
     /// This node's status for metrics, health checks and pages. It waits for nothing.
     pub fn figures(&self) -> Status {
         self.node_status.status()

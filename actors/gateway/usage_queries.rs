@@ -61,10 +61,24 @@ impl Client {
         self.survey_copy(survey).await
     }
 
-    async fn survey_copy(
+    /// Runs `inspect`, whose result must be small, on a state that has the revision `since`. Without
+    /// one, the state has every acknowledged write.
+    pub async fn inspect<T: Send + 'static>(
         &self,
-        survey: impl FnOnce(&StateMachine, &Asker) -> Result<Vec<u8>, Failure> + Send + 'static,
-    ) -> Result<Vec<u8>, Failure> {
+        since: Option<u64>,
+        inspect: impl FnOnce(&StateMachine, &Asker) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        self.gateway.node_status.shared.require_state()?;
+        if since.is_none_or(|revision| revision > self.gateway.applied_revision()) {
+            self.catch_up().await?;
+        }
+        self.survey_copy(inspect).await
+    }
+
+    async fn survey_copy<T: Send + 'static>(
+        &self,
+        survey: impl FnOnce(&StateMachine, &Asker) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
         let thread = self.take(&self.gateway.budgets.readers, 1).await?;
         let asker = Asker::of(&*self.caller()?)?;
         let state = self.gateway.state.read().point_in_time();

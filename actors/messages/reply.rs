@@ -97,7 +97,8 @@ impl Reply {
 
     /// Also writes the answer to the audit log, if the request is an operator's action.
     pub(crate) fn audited(self, act: Option<AuditedAction>) -> Self {
-        match act {
+        // The first description is the caller's own, which knows more.
+        match act.filter(|_| !matches!(self.waiter, Some(Waiter::Audited(_)))) {
             Some(act) => Self::to(Waiter::Audited(Box::new((act, self)))),
             None => self,
         }

@@ -3,9 +3,12 @@
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::rights::{shown, told};
-use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, QueueAction, Success};
+use quorate_protocol::wire::client::{
+    ErrorCode, Failure, KeyRange, OpResult, QueueAction, Success,
+};
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
@@ -33,6 +36,14 @@ pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// Describes the deletion of the keys under these prefixes, if there are any.
+pub(crate) fn describe_folder(prefixes: &[Bytes]) -> Option<String> {
+    let (first, others) = prefixes.split_first()?;
+    let more =
+        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Some(format!("delete the prefix {}{more}", shown(first)))
 }
 
 fn deleted(success: &Success) -> u64 {
@@ -132,11 +143,16 @@ impl AuditedAction {
         Self { least_removed: LARGE_DELETE, ..self }
     }
 
+    /// The same action, logged if it removes any key, or may have.
+    pub(crate) fn if_any(self) -> Self {
+        Self { least_removed: 1, ..self }
+    }
+
     /// Marks the action as the revocation of another client's lease, which is logged if it removes
     /// any key. The log names `key` as an example.
     pub(crate) fn breaking(self, key: Option<&[u8]>) -> Self {
         let key = key.map(|key| format!(" with the key {}", shown(key))).unwrap_or_default();
-        Self { text: self.text + &key, least_removed: 1, ..self }
+        Self { text: self.text + &key, ..self }.if_any()
     }
 
     /// Logs the result of a request.
@@ -154,6 +170,13 @@ impl AuditedAction {
                     timeline::DELETE => Incident::Delete { who: self.who, text, keys, revision },
                     kind => Incident::Plain { kind, text },
                 });
+            }
+            Err(Failure { code: ErrorCode::UnknownOutcome | ErrorCode::Timeout, .. })
+                if self.least_removed == 1 =>
+            {
+                let text = format!("{}: the outcome is unknown", self.text);
+                log::info!("audit: {text}");
+                self.event_store.record(self.kind, text);
             }
             Ok(_) | Err(_) => {}
         }

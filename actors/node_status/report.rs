@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::health::{report, widest_difference};
+use quorate_core::health::{report, short_history, widest_difference};
 use quorate_core::replica::AppliedSummary;
 use quorate_protocol::types::{NodeId, StoreId};
 use quorate_protocol::wire::client::{self, CopyStatus, PeerStatus, StateHash};
@@ -95,6 +95,7 @@ impl NodeStatus {
         let never_met = self.metadata.never_met(&self.raft());
         let archives = self.findings.get().archives.rows(unix_ms());
         let exposure = &self.identity.exposure;
+        let leader_ms = self.cluster_time().leader_ms;
         let serves_anybody = has_store && !applied.requires_tokens && !self.awaits_logins();
         client::Status {
             archives,
@@ -131,8 +132,9 @@ impl NodeStatus {
             prefixes_near_quota: summary.prefixes_near_quota,
             quota_bytes: self.shared.quota_bytes(),
             oldest_revision: history.oldest.min(summary.revision),
-            history_ms: history.seconds * 1_000,
+            history_ms: history.age_ms(leader_ms),
             history_bytes: history.bytes,
+            short_history: short_history(&history, &self.shared.capacities().policy(), leader_ms),
             copy: copy.and_then(|copy| copy_status(copy, summary.revision)),
             revision: summary.revision,
             keys: summary.keys,

@@ -88,9 +88,10 @@ impl MemoryTable {
     /// history do not use. Near the limit they get less, whatever has taken the memory.
     pub(crate) fn allowance(&self, used: InUse) -> u64 {
         let default = Capacity::of_memory(self.total);
-        let data = self.data.min(default.quota_bytes).saturating_sub(used.data);
-        let history = self.history.min(default.history_memory_bytes).saturating_sub(used.history);
-        let whole = self.clients.saturating_add(data + history).saturating_sub(used.connections);
+        let rows =
+            self.data.min(default.quota_bytes) + self.history.min(default.history_memory_bytes);
+        let unused = rows.saturating_sub(used.data + used.history);
+        let whole = self.clients.saturating_add(unused).saturating_sub(used.connections);
         let steps = SHRINKS_TO_PERCENT - SHRINKS_FROM_PERCENT;
         let left = SHRINKS_TO_PERCENT.saturating_sub(self.percent(used.total)).min(steps);
         self.least() + whole.saturating_sub(self.least()) / steps * left
@@ -138,6 +139,13 @@ mod tests {
         assert_eq!([allowed(0, 0, 0), allowed(0, 60, 0)], [138, 78]);
         assert_eq!([86, 90, 120].map(|percent| allowed(percent, 80, 0)), [36, 14, 14]);
         assert_eq!(allowed(0, 80, 200), 14);
+    }
+
+    #[test]
+    fn what_the_history_has_borrowed_is_not_lent_to_clients_too() {
+        let table = MemoryTable::of(1 << 30, 8 * MIB, 56 * MIB);
+        let allowed = |history| table.allowance(InUse { history, ..InUse::default() }) / MIB;
+        assert_eq!(allowed(table.history) - allowed(table.history + 40 * MIB), 40);
     }
 
     #[test]

@@ -133,6 +133,9 @@ pub struct Room {
     pub table: MemoryTable,
     /// The capacity that the node reports to the other members, until it has measured its disk.
     pub capacity: Capacity,
+    /// Whether the history may borrow the unused quota. It may not if other nodes count on the same
+    /// memory.
+    pub may_borrow: bool,
     /// How the node combines the members' reports.
     pub policy: Policy,
     /// Measures the process's memory again. `None` if the node shares its process with another
@@ -153,6 +156,19 @@ pub struct Memory {
     pub limit_bytes: Option<u64>,
 }
 
+impl Room {
+    /// `own` with the history's memory on a node with this much `memory`, if `used` bytes of its quota
+    /// are taken.
+    #[must_use]
+    pub fn with_history(&self, own: Capacity, memory: u64, used: u64) -> Capacity {
+        let quota_bytes = if self.may_borrow { own.quota_bytes } else { 0 };
+        Capacity {
+            history_memory_bytes: Capacity::history_memory(memory, quota_bytes, used),
+            ..own
+        }
+    }
+}
+
 /// No limits.
 impl Default for Room {
     fn default() -> Self {
@@ -160,6 +176,7 @@ impl Default for Room {
         Self {
             table: MemoryTable::of(u64::MAX, 0, 0),
             capacity,
+            may_borrow: false,
             policy: Policy::UNLIMITED,
             measure: None,
         }

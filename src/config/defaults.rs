@@ -4,9 +4,6 @@ use super::keys::LONGEST_KEY_BYTES;
 use super::raw_config::{RawConfig, Setting, Value};
 use super::{Values, default_integer};
 
-/// Room for 10,000 puts of 256 bytes, which covers a one-second failover at 10,000 writes a second.
-const HISTORY_WITHOUT_ETCD: u64 = 4 << 20;
-
 /// The default of `limits.value_bytes` is never lowered below this. A file that leaves room only for
 /// values of this size is valid.
 const LEAST_VALUE_BYTES: u64 = 1 << 20;
@@ -21,9 +18,6 @@ impl RawConfig {
         let values = Values(&self.values);
         let beside_value = values.integer("limits.key_bytes") + REQUEST_OVERHEAD;
         let room = values.integer("limits.request_bytes").saturating_sub(beside_value);
-        if !values.bool("etcd.enabled") {
-            self.lower_default("storage.history_bytes", HISTORY_WITHOUT_ETCD, "etcd.enabled");
-        }
         self.lower_default(
             "limits.value_bytes",
             room.max(LEAST_VALUE_BYTES),

@@ -199,14 +199,10 @@ fn every_key_has_a_field_and_every_field_a_key() {
 }
 
 #[test]
-fn the_default_history_is_large_only_for_etcds_clients() {
-    let history = |more: &str| parse(&format!("{GOOD}{more}")).unwrap().0.storage.history_bytes;
-    assert_eq!(history(""), 64 << 20);
-    assert_eq!(history("[etcd]\nenabled = false\n"), 4 << 20);
-    assert_eq!(
-        history("[etcd]\nenabled = false\n[storage]\nhistory_bytes = 67_108_864\n"),
-        64 << 20
-    );
+fn the_history_does_not_depend_on_etcds_api() {
+    let config = parse(&format!("{GOOD}[etcd]\nenabled = false\n")).unwrap().0;
+    assert_eq!(config.storage.history_bytes, 64 << 20);
+    assert!(!config.is_set("storage.history_bytes"));
 }
 
 #[test]

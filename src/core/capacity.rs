@@ -18,12 +18,15 @@ use quorate_state::kv::{Reach, Retention};
 /// history is filling up. Without a retention, it has no files of values.
 const SMALL_STORE_BYTES: u64 = 16 << 20;
 
-/// The most memory for the history of a store that no client compacts.
-const UNCOMPACTED_MEMORY_BYTES: u64 = 64 << 20;
+/// A small node gives the history a tenth of its memory, up to this much.
+const SMALL_HISTORY_BYTES: u64 = 64 << 20;
 
-/// The size limit for recent history in a store that no client compacts. It holds 13 minutes of
-/// writes at 2 MB a second.
-const UNCOMPACTED_RECENT_BYTES: u64 = 1_536 << 20;
+/// The least size limit for recent history, if the disks have room. It holds 13 minutes of writes at
+/// 2 MB a second.
+const RECENT_BYTES: u64 = 1_536 << 20;
+
+/// The memory that the history borrows changes in this many steps, since each takes a log entry.
+const BORROWING_STEPS: u64 = 16;
 
 /// Half of the memory that a busy node needs even without any data.
 const BASE_BYTES: u64 = 48 << 20;
@@ -63,9 +66,20 @@ impl Capacity {
     pub fn of_memory(bytes: u64) -> Self {
         Self {
             quota_bytes: (bytes / 2).saturating_sub(BASE_BYTES).max(bytes / 8),
-            history_memory_bytes: (bytes / 16).max((bytes / 10).min(UNCOMPACTED_MEMORY_BYTES)),
+            history_memory_bytes: (bytes / 16).max((bytes / 10).min(SMALL_HISTORY_BYTES)),
             ..Self::UNLIMITED
         }
+    }
+
+    /// The memory for the history on a node with this much `memory`: its own share, or a quarter of
+    /// the unused quota if that is more. `used` bytes of `quota_bytes` are taken. So the history has
+    /// given back what it borrowed long before the data needs it.
+    #[must_use]
+    pub fn history_memory(memory: u64, quota_bytes: u64, used: u64) -> u64 {
+        let default = Self::of_memory(memory);
+        let step = (quota_bytes.min(default.quota_bytes) / BORROWING_STEPS).max(1);
+        let unused = (BORROWING_STEPS - 1).saturating_sub(used / step) * step;
+        default.history_memory_bytes.max(unused / 4)
     }
 
     /// Returns this capacity with `lacks_memory` updated: the process uses `used` of `limit` bytes.
@@ -148,6 +162,12 @@ impl Capacities {
         Self { policy, node, own, reported: BTreeMap::new() }
     }
 
+    /// This node's settings.
+    #[must_use]
+    pub fn policy(&self) -> Policy {
+        self.policy
+    }
+
     /// What this node reports.
     #[must_use]
     pub fn own(&self) -> Capacity {
@@ -201,17 +221,14 @@ impl Capacities {
         }
     }
 
-    /// The limits for the given capacity. They are larger if a client compacts, because that client
-    /// expects all revisions after its compaction to stay.
+    /// The limits for the given capacity.
     fn retention(&self, least: Capacity, is_compacted: bool) -> Retention {
         let Capacity { quota_bytes, history_memory_bytes, history_disk_bytes, .. } = least;
         let Policy { has_own_quota, has_own_history, recent_ms, .. } = self.policy;
-        let (recent_bytes, memory_bytes) = match (has_own_history, is_compacted) {
-            (true, _) => (0, u64::MAX),
-            (false, true) => (quota_bytes.max(UNCOMPACTED_RECENT_BYTES), history_memory_bytes),
-            (false, false) => {
-                (UNCOMPACTED_RECENT_BYTES, history_memory_bytes.min(UNCOMPACTED_MEMORY_BYTES))
-            }
+        let (recent_bytes, memory_bytes) = if has_own_history {
+            (0, u64::MAX)
+        } else {
+            (size_limit(history_memory_bytes, quota_bytes, is_compacted), history_memory_bytes)
         };
         // A default quota reflects only the memory, so it does not limit the history on disk.
         let most =
@@ -220,6 +237,12 @@ impl Capacities {
         let removal_bytes = quota_bytes.min(history_disk_bytes);
         Retention { recent_ms, recent_bytes, removal_bytes, memory_bytes, quota_bytes }
     }
+}
+
+/// The default limit on the size of recent history, if the disks have room. It is larger if a client
+/// compacts, because that client expects all revisions after its compaction to stay.
+pub(crate) fn size_limit(memory_bytes: u64, quota_bytes: u64, is_compacted: bool) -> u64 {
+    RECENT_BYTES.max(if is_compacted { quota_bytes.max(memory_bytes) } else { memory_bytes })
 }
 
 /// Whether a leader should propose `wanted`, provided that all members can read such an entry. The
@@ -339,7 +362,7 @@ mod tests {
             let wanted = known.wanted(&three(), &Reach { compacted, ..Reach::default() });
             (wanted.recent_bytes, wanted.memory_bytes)
         };
-        assert_eq!(limits(&known, 0), (UNCOMPACTED_RECENT_BYTES, UNCOMPACTED_MEMORY_BYTES));
+        assert_eq!(limits(&known, 0), (RECENT_BYTES, GIB));
         assert_eq!(limits(&known, 7), (8 * GIB, GIB));
         known.learn(NodeId(3), Capacity { history_disk_bytes: GIB, ..of(8 * GIB) });
         assert_eq!(limits(&known, 7), (GIB, GIB));
@@ -367,6 +390,25 @@ mod tests {
         let known = Capacities::new(NodeId(1), of(GIB), DEFAULTS);
         assert_eq!([0, GIB, 9 * GIB].map(|quota| known.reply_bytes(quota) >> 20), [1, 128, 256]);
         assert_eq!(known.wanted(&three(), &Reach::default()).recent_bytes, GIB * 3 / 2);
+    }
+
+    #[test]
+    fn the_history_borrows_unused_quota_and_gives_it_back_as_the_data_grows() {
+        let empty = |memory: u64| Capacity::history_memory(memory << 20, u64::MAX, 0) >> 20;
+        assert_eq!([256, 1_024, 16_384].map(empty), [25, 108, 1_908]);
+        for memory in [GIB / 4, GIB, 23 * GIB] {
+            let Capacity { quota_bytes, history_memory_bytes: own, .. } =
+                Capacity::of_memory(memory);
+            let at = |used| Capacity::history_memory(memory, quota_bytes, used);
+            for used in (0..=100).map(|percent| quota_bytes / 100 * percent) {
+                assert!(
+                    at(used) == own || used + at(used) < quota_bytes * 2 / 3,
+                    "{memory}, {used}"
+                );
+            }
+            assert_eq!([at(quota_bytes / 2), at(u64::MAX)], [own; 2]);
+            assert_eq!(Capacity::history_memory(memory, 0, 0), own);
+        }
     }
 
     #[test]

@@ -47,6 +47,7 @@ pub fn prepare(
     reread: Option<Reread>,
 ) -> Result<Start, Error> {
     let measure = memory::gauge(config, share);
+    let may_borrow = memory::may_borrow(config);
     let config = &memory::fitted(config, share);
     if let Some(warning) = memory::warning(config) {
         log::warn!("memory: {warning}");
@@ -63,6 +64,7 @@ pub fn prepare(
     });
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     start.settings.room.measure = measure;
+    start.settings.room.may_borrow = may_borrow;
     let is_chosen = config.is_set("limits.connections");
     open_files::fit(&mut start.settings, is_chosen, share);
     Ok(start)

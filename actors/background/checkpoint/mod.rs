@@ -169,7 +169,10 @@ impl CheckpointActor {
         if self.is_ending() && !self.store.is_damaged() {
             return;
         }
-        let state_bytes = state.summary().state_bytes;
+        // A snapshot has the history too. If that has grown, the log is the shorter way to catch up.
+        let history = state.history();
+        let grown = history.bytes().saturating_sub(history.shared_bound().unwrap_or(0));
+        let state_bytes = state.summary().state_bytes + grown;
         let done = Captured { position: state.position(), rest: Duration::ZERO, state_bytes };
         // A state captured before a snapshot was installed must not overwrite that snapshot.
         if done.position.index <= self.installed {

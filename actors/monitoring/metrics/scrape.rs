@@ -110,7 +110,7 @@ impl Scrape<'_> {
         let state = (!self.status.lacks_store()).then(|| self.state.read_soon()).flatten();
         let quotas = state.map(|it| it.quotas().map(named).collect());
         let quotas: Vec<_> = quotas.unwrap_or_default();
-        let sizes = quotas.iter().map(|(prefix, quota)| (prefix, quota.size_bytes as f64));
+        let sizes = quotas.iter().map(|(prefix, quota)| (prefix, quota.used_bytes() as f64));
         self.each("prefix_size_bytes", "The size under a prefix with a quota", "prefix", sizes);
         let limits = quotas.iter().map(|(prefix, quota)| (prefix, quota.quota_bytes as f64));
         self.each("prefix_quota_bytes", "The quota of a prefix", "prefix", limits);
@@ -124,7 +124,7 @@ impl Scrape<'_> {
     fn reach(&mut self) {
         let history = self.node_status.shared.applied_summary().history;
         let help = "The history reaches back at least this long";
-        self.one("history_reach_seconds", help, history.seconds);
+        self.one("history_reach_seconds", help, self.status.history_ms / 1_000);
         self.one("history_size_bytes", "The size of the history", history.bytes);
         let help = "The oldest revision whose events the node has";
         self.one("history_oldest_revision", help, self.status.oldest_revision);

@@ -96,7 +96,7 @@ pub struct DelArgs {
     /// The keys
     #[arg(required_unless_present = "many")]
     pub keys: Vec<String>,
-    /// Remove all keys with this prefix: up to 10,000 atomically, more in several steps
+    /// Remove all keys with this prefix, at one revision
     #[arg(long, group = "many", conflicts_with = "keys")]
     pub prefix: Option<String>,
     /// Remove every key of the store
@@ -105,6 +105,10 @@ pub struct DelArgs {
     /// With `--prefix` or `--all`: do not ask for confirmation
     #[arg(long, requires = "many")]
     pub yes: bool,
+    /// With `--yes`: remove the keys even if they do not fit in the history, so that no rollback can
+    /// bring them back
+    #[arg(long, requires = "many")]
+    pub force: bool,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,

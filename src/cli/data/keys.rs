@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use crate::cli::args::{
     AppendArgs, CasArgs, Common, DelArgs, Format, Freshness, GetArgs, IncrArgs, PutArgs,
 };
-use crate::cli::data::{pattern_hints, range};
+use crate::cli::data::delete_folder::delete_folder;
+use crate::cli::data::pattern_hints;
 use crate::cli::shared::connect::{self, short_lived};
 use crate::cli::shared::output::{
     Failed, entry_json, exit, hint, insert_bytes, print_bytes, print_line,
@@ -187,7 +188,7 @@ pub async fn append(common: &Common, args: &AppendArgs) -> Result<(), Failed> {
 /// If a request fails. Exit code 1 if none of the keys existed.
 pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
     if let Some(prefix) = args.prefix.as_deref().or(args.all.then_some("")) {
-        return range::delete_prefix(common, args, prefix).await;
+        return delete_folder(common, args, prefix);
     }
     let keys = args.keys.iter().map(|key| connect::key(key, &args.escapes));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;

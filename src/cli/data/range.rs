@@ -1,21 +1,17 @@
-//! `ls`, `range` and `del --prefix`: commands on ranges of keys.
+//! `ls` and `range`: commands that read ranges of keys.
 
 use std::io::{IsTerminal, Write};
 
 use bytes::Bytes;
-use quorate_client::{
-    Client, Consistency, DeletedRange, Error, ErrorCode, Found, KeyRange, KeyValue, Range,
-};
+use quorate_client::{Client, Consistency, ErrorCode, KeyRange, KeyValue, Range};
 use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
-use crate::cli::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
+use crate::cli::args::{Common, Format, Freshness, ListArgs, RangeArgs};
 use crate::cli::data::{level, pattern_hints};
-use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::{key, short_lived};
 use crate::cli::shared::output::{
-    Failed, entry_json, exit, hint, insert_bytes, is_read, print_line, print_part, print_table,
-    unread_is_fine,
+    Failed, entry_json, exit, hint, is_read, print_line, print_part, print_table, unread_is_fine,
 };
 
 /// Runs `quorate ls`.
@@ -214,69 +210,6 @@ pub fn print_lines(entries: &[KeyValue], keys_only: bool, raw: bool) -> Result<(
         lines.push(b'\n');
     }
     out.write_all(&lines).or_else(unread_is_fine)
-}
-
-/// Deletes a range page by page, when it is too large for a single request.
-async fn delete_in_parts(client: &Client, keys: KeyRange) -> Result<DeletedRange, Failed> {
-    let page = Range { keys_only: true, ..Range::of(keys) };
-    let mut all = DeletedRange { revision: 0, index: 0, deleted: 0 };
-    loop {
-        let Found { entries, more, .. } = client.page(page.clone()).await?;
-        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(all) };
-        let start = first.key.clone();
-        let end = [&last.key[..], &[0]].concat().into();
-        let part = client.delete_range(KeyRange::Between { start, end }).await?;
-        all = DeletedRange { deleted: all.deleted + part.deleted, ..part };
-        if !more {
-            return Ok(all);
-        }
-    }
-}
-
-/// Runs `quorate del --prefix`, or with an empty prefix `quorate del --all`.
-///
-/// # Errors
-/// If the request fails. Exit code 1 if no key matched, or the user declined.
-pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Result<(), Failed> {
-    let prefix = key(prefix, &args.escapes)?;
-    let keys = KeyRange::Prefix(prefix.clone());
-    let client = short_lived::with_session(common).await?;
-    if !args.yes {
-        let count = Range { count_only: true, ..Range::of(keys.clone()) };
-        let count = client.page(count).await?.count;
-        let question = if args.all {
-            format!("remove all {count} keys?")
-        } else {
-            format!("remove {count} keys that begin with \"{}\"?", escape(&prefix))
-        };
-        confirm(&question, false)?;
-    }
-    let at_once = if prefix.is_empty() {
-        client.delete_everything().await
-    } else {
-        client.delete_range(keys.clone()).await
-    };
-    let removed = match at_once {
-        Err(Error::NotExecuted { code: ErrorCode::TooLarge, .. }) => {
-            delete_in_parts(&client, keys).await?
-        }
-        removed => removed?,
-    };
-    short_lived::leave(client).await;
-    if common.json() {
-        let mut map = serde_json::Map::new();
-        insert_bytes(&mut map, "prefix", &prefix);
-        map.insert("deleted".into(), removed.deleted.into());
-        map.insert("revision".into(), removed.revision.into());
-        print_line(Value::from(map))?;
-    } else {
-        print_line(removed.deleted)?;
-    }
-    if removed.deleted == 0 {
-        hint(common, pattern_hints::for_star("del", &escape(&prefix)));
-        return Err(Failed::silent(exit::NO));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

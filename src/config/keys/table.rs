@@ -228,14 +228,14 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.history_bytes",
         int(64 * MIB, 0, 64 * GIB, "bytes"),
-        "How many bytes of recent changes the store keeps, whatever their age. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node. If this key is set, it is the only limit, and the history may take this much memory. 0 disables the history and watches. With etcd.enabled = false it is set to 4 MiB.",
+        "How many bytes of recent changes the store keeps, whatever their age. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node. If this key is set, the history has this size and may take this much memory; only a large delete may exceed it. 0 disables the history and watches.",
     )
     .agreed()
     .if_unset(Unset::Means("storage.history_ms applies")),
     key(
         "storage.history_ms",
         int(900_000, 0, 86_400_000, "milliseconds"),
-        "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow. The keys of a large delete are kept for this long in any case. Kubernetes needs ten minutes.",
+        "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow; status and doctor warn if they do not. The latest large delete may also use the free part of the quota for this long. Kubernetes needs ten minutes.",
     )
     .agreed(),
     key(
@@ -506,7 +506,7 @@ pub const KEYS: &[Key] = &[
     key(
         "http.enabled",
         Kind::Bool(true),
-        "Whether keys can be read and written over plain HTTP. /healthz, /readyz, /metrics and /v1/status answer in any case.",
+        "Whether /v1/kv and /v1/queues serve keys over plain HTTP. /healthz, /readyz, /metrics, /v1/status and the routes that the command line needs answer in any case.",
     )
     .agreed(),
     key(

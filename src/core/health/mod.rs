@@ -28,6 +28,7 @@ mod report;
 mod round_trips;
 mod safe_to_stop;
 mod self_checks;
+mod short_history;
 mod split_brain;
 pub mod stuck_threads;
 #[cfg(test)]
@@ -43,6 +44,7 @@ pub use greedy_clients::Greed;
 pub use report::{member_rows, report};
 pub use round_trips::too_far;
 pub use self_checks::Findings;
+pub use short_history::{Irreversible, short_history, time_in_words};
 pub use split_brain::serving_verdict;
 
 /// The health of a cluster.

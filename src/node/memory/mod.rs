@@ -1,11 +1,13 @@
 //! Fits a node's quota and its limits into its memory, by one [table](MemoryTable).
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_actors::budget::{CONNECTION_BYTES, STREAM_BYTES, WATCH_BYTES};
 use quorate_actors::settings::MemoryTable;
 use quorate_actors::settings::{Memory, Room};
 use quorate_config::Config;
+use quorate_config::multi_machine::{host_of, is_local};
 use quorate_core::capacity::{Capacity, Policy};
 use quorate_state::kv::in_words;
 
@@ -115,9 +117,10 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
 /// What a node with this [fitted] configuration can hold.
 pub(crate) fn room(config: &Config) -> Room {
     let table = table(config);
-    Room {
+    let room = Room {
         table,
         capacity: Capacity { quota_bytes: table.data, ..Capacity::of_memory(table.total) },
+        may_borrow: true,
         measure: None,
         policy: Policy {
             has_own_quota: config.storage.quota_bytes > 0,
@@ -125,7 +128,16 @@ pub(crate) fn room(config: &Config) -> Room {
             recent_ms: config.storage.history_ms,
             least_reply_bytes: Policy::LEAST_REPLY_BYTES,
         },
-    }
+    };
+    // The lowest report counts, so a node that began with less would cut the history at each restart.
+    Room { capacity: room.with_history(room.capacity, table.total, 0), ..room }
+}
+
+/// See [`Room::may_borrow`]. `config` must not be [fitted] yet.
+pub(crate) fn may_borrow(config: &Config) -> bool {
+    let hosts = config.nodes.iter().map(|node| host_of(&node.peer_advertise));
+    let machines: BTreeSet<_> = hosts.map(|host| Some(host).filter(|it| !is_local(it))).collect();
+    config.runtime.memory_bytes > 0 || machines.len() == config.nodes.len()
 }
 
 /// How a node measures its memory while it runs. `config` must not be [fitted] yet.

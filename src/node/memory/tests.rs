@@ -64,3 +64,24 @@ fn settings_that_cannot_fit_are_kept_and_named() {
     );
     assert!(warning(&config(32, "")).unwrap().ends_with("at least 256 MiB"));
 }
+
+#[test]
+fn the_history_borrows_no_memory_that_other_nodes_on_the_machine_count_on() {
+    let may_borrow = |hosts: [&str; 2], more: &str| {
+        let node = |(id, host)| {
+            format!(
+                "[[node]]\nid = {id}\nclient = '{host}:710{id}'\npeer = '{host}:720{id}'\n\
+                 data_dir = 'n{id}'\n"
+            )
+        };
+        let nodes: String = (1..).zip(hosts).map(node).collect();
+        let text = format!("[cluster]\nname = 'test'\nopen = true\n{more}\n{nodes}");
+        let parsed =
+            Config::parse("config.toml", &text, Path::new(""), &Default::default(), &[], None);
+        may_borrow(&parsed.unwrap_or_else(|errors| panic!("{errors}")).0)
+    };
+    assert!(may_borrow(["192.0.2.1", "192.0.2.2"], ""));
+    assert!(!may_borrow(["192.0.2.1"; 2], "") && !may_borrow(["127.0.0.1", "localhost"], ""));
+    assert!(may_borrow(["127.0.0.1"; 2], "[runtime]\nmemory_bytes = 1_073_741_824"));
+    assert_eq!(room(&config(1 << 10, "")).capacity.history_memory_bytes / MIB, 108);
+}

@@ -21,13 +21,22 @@ pub(super) struct Params(Vec<(String, Vec<u8>)>);
 impl Params {
     /// Parses the query. Refuses a parameter that is repeated or not in `known`.
     pub(super) fn of(request: &RequestHead, known: &[&str]) -> Result<Self, Failure> {
+        Self::with_list(request, known, None)
+    }
+
+    /// Like [`Self::of`], but the parameter `list` may be repeated.
+    pub(super) fn with_list(
+        request: &RequestHead,
+        known: &[&str],
+        list: Option<&str>,
+    ) -> Result<Self, Failure> {
         let mut params = Self(Vec::new());
         for (name, value) in pairs(request) {
             let name = String::from_utf8_lossy(&form_decode(name)?).into_owned();
             if !known.contains(&&name[..]) {
                 return Err(unknown(&name, known));
             }
-            if params.bytes(&name).is_some() {
+            if list != Some(&name) && params.bytes(&name).is_some() {
                 return Err(bad_request(format!("`{name}` appears twice: give it once")));
             }
             params.0.push((name, form_decode(value)?));
@@ -50,6 +59,12 @@ impl Params {
     pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
         let found = self.0.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| Bytes::copy_from_slice(value))
+    }
+
+    /// All values of a parameter that may be repeated.
+    pub(super) fn all(&self, name: &str) -> Vec<Bytes> {
+        let found = self.0.iter().filter(|(other, _)| other == name);
+        found.map(|(_, value)| Bytes::copy_from_slice(value)).collect()
     }
 
     /// The parameter as text. Invalid UTF-8 becomes replacement characters, which no valid value

@@ -1,5 +1,7 @@
 //! Exporting and deleting a folder.
 
+use quorate_harness::wait_until;
+
 use super::*;
 
 async fn put_numbered(client: &Client, folder: &str, count: usize) {
@@ -55,35 +57,77 @@ async fn only_the_counted_keys_are_deleted_and_the_named_command_brings_them_bac
     press(&mut browser, "Delete 300 keys").await;
     until_text(&mut browser, "Deleted 299 of 300 keys in a/. 2 keys left: added or changed").await;
     assert_eq!(cluster.quorate(&["ls"]).success(), "a/b/007\na/b/100+\na0\n");
+    let line = "delete the prefix \"a/\": removed 299 keys";
+    wait_until("the event", || cluster.quorate(&["events"]).out.contains(line));
+    wait_until("the audit line", || cluster.last_lines(1, usize::MAX).contains(line));
+    // The command stays through the user's next change.
+    press(&mut browser, "▸ b/").await;
+    press(&mut browser, "007").await;
+    press(&mut browser, "Edit").await;
+    browser.value("document.querySelector('textarea').value = 'edited'").await;
+    press(&mut browser, "Write").await;
+    until_text(&mut browser, "Wrote a/b/007").await;
+    run_offered_command(&mut browser, &cluster).await;
+    assert_eq!(cluster.quorate(&["export"]).success(), before.replace("changed", "edited"));
+    assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
+}
+
+async fn run_offered_command(browser: &mut Browser, cluster: &Cluster) {
     let command = browser.value("document.querySelector('.changes code').textContent").await;
     let words: Vec<_> = command.as_str().unwrap().split(' ').skip(1).chain(["--yes"]).collect();
     cluster.quorate(&words).success();
-    assert_eq!(cluster.quorate(&["export"]).success(), before);
-    assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
 }
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
-async fn a_deletion_goes_on_across_a_failover_and_counts_each_key_once() {
+async fn a_deletion_goes_on_across_a_failover_and_takes_one_revision() {
     let mut browser = Browser::start().await;
-    // The page must find out that its transactions are too long, and then needs many.
     let mut cluster = Cluster::start(quorate(), 3, "[limits]\ntxn_ops = 4\n");
     let client = cluster.client().await;
     put_numbered(&client, "a/", 600).await;
     let leader = cluster.leader().await;
-    // The count is read from this follower, so it must have the last write.
-    client.put("a/599", "last").await.unwrap();
-    browser.open(&format!("http://{}/ui/#keys/a/599", cluster.endpoint(1 + leader % 3))).await;
-    until_shown(&mut browser, "last").await;
+    let before = client.put("b", "outside").await.unwrap().revision;
+    browser.open(&format!("http://{}/ui/#keys/a/", cluster.endpoint(1 + leader % 3))).await;
     press(&mut browser, "Delete folder").await;
-    press(&mut browser, "Delete 600 keys").await;
-    browser.until("document.querySelector('progress')?.value !== 0").await;
+    until_text(&mut browser, "hold 600 keys").await;
     cluster.kill(leader);
-    client.put("a/000", "again").await.unwrap();
-    // On a busy machine, the whole deletion takes longer than one wait allows.
-    for keys in (50..600).step_by(50) {
-        browser.until(&format!("!(document.querySelector('progress')?.value < {keys})")).await;
-    }
+    press(&mut browser, "Delete 600 keys").await;
     until_text(&mut browser, "Deleted 600 keys in a/.").await;
-    assert_eq!(cluster.quorate(&["ls"]).success(), "a/000\n");
+    assert_eq!(cluster.quorate(&["ls"]).success(), "b\n");
+    assert_eq!(client.get("b").await.unwrap().revision, before + 1);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn a_deletion_with_an_unknown_outcome_offers_the_command_too() {
+    let mut browser = Browser::start().await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    put_numbered(&cluster.client().await, "a/", 20).await;
+    let before = cluster.quorate(&["export"]).success();
+    browser.open(&format!("http://{}/ui/#keys/a/", cluster.endpoint(1))).await;
+    press(&mut browser, "Delete folder").await;
+    until_text(&mut browser, "hold 20 keys").await;
+    let lose_answers = "((send) => void (window.fetch = (url, request) => send(url, request).then(\
+        (answer) => request.method === 'DELETE' ? Promise.reject(new TypeError()) : answer)))(fetch)";
+    browser.value(lose_answers).await;
+    press(&mut browser, "Delete 20 keys").await;
+    until_text(&mut browser, "The outcome is unknown. The 20 keys in a/ may have been").await;
+    assert_eq!(cluster.quorate(&["ls"]).success(), "");
+    run_offered_command(&mut browser, &cluster).await;
+    assert_eq!(cluster.quorate(&["export"]).success(), before);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn a_deletion_that_cannot_be_undone_says_so_beforehand() {
+    let mut browser = Browser::start().await;
+    let cluster = Cluster::start(quorate(), 1, "history_bytes = 10_000\nhistory_ms = 0\n");
+    put_numbered(&cluster.client().await, "a/", 100).await;
+    browser.open(&format!("http://{}/ui/#keys/a/", cluster.endpoint(1))).await;
+    press(&mut browser, "Delete folder").await;
+    until_text(&mut browser, "This cannot be undone: the keys do not fit in the history").await;
+    press(&mut browser, "Delete 100 keys for good").await;
+    until_text(&mut browser, "Deleted 100 keys in a/. That cannot be undone.").await;
+    assert_eq!(browser.value("document.querySelector('.changes code')").await, json!(null));
+    assert_eq!(cluster.quorate(&["ls"]).success(), "");
 }

@@ -113,10 +113,8 @@ impl MemoryGauge {
         let limit = limit_bytes.unwrap_or(self.room.table.total);
         if self.limit_bytes.swap(limit, Ordering::Relaxed) != limit {
             log::info!("memory: the limit is now {}", in_words(limit));
-            let default = Capacity::of_memory(limit);
-            own.history_memory_bytes = default.history_memory_bytes;
             if !self.room.policy.has_own_quota {
-                own.quota_bytes = default.quota_bytes;
+                own.quota_bytes = Capacity::of_memory(limit).quota_bytes;
             }
         }
         own
@@ -214,11 +212,13 @@ impl NodeStatus {
             connections: gauge.pool.bytes(Purpose::Connections),
         };
         let of_clients = gauge.follow_clients(used, self.clock.now());
-        if memory.is_some() {
-            self.report_memory(
-                own.measured(used.total.saturating_sub(of_clients), self.memory_bytes()),
-            );
-        }
+        let limit = self.memory_bytes();
+        let of_quota = applied.summary.size_bytes + applied.history.removal_memory_bytes;
+        let own = gauge.room.with_history(own, limit, of_quota);
+        self.report_memory(match memory {
+            Some(_) => own.measured(used.total.saturating_sub(of_clients), limit),
+            None => own,
+        });
     }
 
     fn report_memory(&self, own: Capacity) {

@@ -8,7 +8,7 @@ use crate::node_status::space::Shortage;
 fn gauge(total: u64, has_own_quota: bool) -> MemoryGauge {
     let policy = Policy { has_own_quota, ..Policy::UNLIMITED };
     let (table, capacity) = (MemoryTable::of(total, 0, 0), Capacity::of_memory(total));
-    MemoryGauge::new(Room { table, capacity, policy, measure: None })
+    MemoryGauge::new(Room { table, capacity, may_borrow: true, policy, measure: None })
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
-use quorate_core::health::{Advice, Health, Otherwise, Verdict};
+use quorate_core::health::{Advice, Health, Otherwise, Verdict, time_in_words};
 use quorate_protocol::client::Symptom;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
@@ -327,16 +327,23 @@ fn archives(survey: &NodeSurvey) -> Vec<String> {
     all.into_iter().map(line).collect()
 }
 
+/// The report that speaks for the store.
+fn newest(survey: &NodeSurvey) -> Option<&Status> {
+    survey.leader().or_else(|| survey.reports().max_by_key(|it| it.applied_index))
+}
+
+/// The cause and the remedy, if the history is shorter than promised.
+pub(crate) fn short_history(survey: &NodeSurvey) -> Option<String> {
+    newest(survey)?.short_history.clone()
+}
+
 /// The quota, and how far back the history reaches.
 fn space(survey: &NodeSurvey) -> Option<String> {
-    let status = survey.leader().or_else(|| survey.reports().max_by_key(|it| it.applied_index))?;
+    let status = newest(survey)?;
     let Status { size_bytes, quota_bytes, oldest_revision, history_ms, history_bytes, .. } =
         *status;
     let percent = size_bytes.saturating_mul(100).checked_div(quota_bytes)?;
-    let reach = match history_ms / 1_000 {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds => format!("{} min", seconds / 60),
-    };
+    let reach = time_in_words(history_ms);
     // Parts below a hundredth would only be noise.
     let parts = status.size_parts.iter().filter(|(_, bytes)| **bytes > size_bytes / 100);
     let parts: Vec<_> = parts.map(|(part, bytes)| format!("{part} {}", in_words(*bytes))).collect();
@@ -489,6 +496,7 @@ fn warnings(survey: &NodeSurvey) -> Vec<String> {
     }));
     warnings.extend(survey.lesser_alarms());
     warnings.extend(survey.tls_failures());
+    warnings.extend(short_history(survey));
     let full = survey.answers.iter().filter(|answer| answer.is_full);
     warnings
         .extend(full.map(|it| format!("{} refuses new clients (limits.connections)", it.address)));

@@ -12,7 +12,7 @@ use super::metrics::ScrapedMetrics;
 use super::{access, archives, moved_members, other_clusters, settings};
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{
-    Answer, Cause, NodeSurvey, SPLIT_ABOVE, admitted, as_json, role,
+    Answer, Cause, NodeSurvey, SPLIT_ABOVE, admitted, as_json, role, short_history,
 };
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{client, endpoints};
@@ -77,6 +77,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
         scrapes.drop_past_trouble(&survey).await.iter().try_for_each(|line| findings.note(line))?;
     }
     check_jwt_keys(common, &mut findings)?;
+    warnings.extend(short_history(&survey));
     warnings.extend(settings::warnings(&survey.reports().collect::<Vec<_>>()));
     let warnings = [access::warnings(common, &survey).await, scrapes.warnings(), warnings].concat();
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;

@@ -30,6 +30,8 @@ pub(crate) struct HttpNodes {
     is_in_doubt: bool,
     /// Whether a node's 404 answers the current request, and is read as null.
     may_be_missing: bool,
+    /// The session in which the current change is executed at most once.
+    session: Option<u64>,
 }
 
 impl HttpNodes {
@@ -44,6 +46,7 @@ impl HttpNodes {
             method: Method::GET,
             is_in_doubt: false,
             may_be_missing: false,
+            session: None,
         })
     }
 
@@ -74,12 +77,44 @@ impl HttpNodes {
 
     /// Like [`retry`](Self::retry), for a change that does no harm if it is made twice.
     pub(crate) fn change(&mut self, method: Method, query: &str) -> Result<Value, Failed> {
+        self.change_or_advise(method, query, || "it is safe to repeat".to_owned())
+    }
+
+    /// Sends a DELETE that is executed at most once, and may take `further` time. `advice` says what to
+    /// do if its outcome is unknown.
+    pub(crate) fn delete_once<T: DeserializeOwned>(
+        &mut self,
+        query: &str,
+        further: Duration,
+        advice: impl FnOnce() -> String,
+    ) -> Result<T, Failed> {
+        self.method = Method::POST;
+        let opened: Value = self.retry("/v1/session")?;
+        self.session = opened["session"].as_u64();
+        self.timeout += further;
+        let answer = self.change_or_advise(Method::DELETE, query, advice);
+        self.timeout -= further;
+        // After a failure the nodes may be silent, and the session expires anyway.
+        if let (Some(session), Ok(_)) = (self.session.take(), &answer) {
+            self.method = Method::DELETE;
+            drop(self.try_each::<Value>(&format!("/v1/session/{session}")));
+            self.method = Method::GET;
+        }
+        answer
+    }
+
+    fn change_or_advise<T: DeserializeOwned>(
+        &mut self,
+        method: Method,
+        query: &str,
+        advice: impl FnOnce() -> String,
+    ) -> Result<T, Failed> {
         self.method = method;
         self.is_in_doubt = false;
         let answer = self.retry(query);
         self.method = Method::GET;
         answer.map_err(|failed| match self.is_in_doubt {
-            true => Failed::unknown_change(&failed.message, "it is safe to repeat"),
+            true => Failed::unknown_change(&failed.message, &advice()),
             false => failed,
         })
     }
@@ -118,6 +153,7 @@ impl HttpNodes {
         let url = url(address, query);
         let answer = match self.method {
             Method::PUT => self.prepared(self.agent.put(&url)).send_empty(),
+            Method::POST => self.prepared(self.agent.post(&url)).send_empty(),
             Method::DELETE => self.prepared(self.agent.delete(&url)).call(),
             _ => self.prepared(self.agent.get(&url)).call(),
         };
@@ -135,7 +171,10 @@ impl HttpNodes {
 
     fn prepared<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
         // During an upgrade, a follower that still runs 0.8.0 relays only if it is asked to.
-        let request = shows_token(request).header("quorate-relay", "always");
+        let mut request = shows_token(request).header("quorate-relay", "always");
+        if let Some(session) = self.session {
+            request = request.header("idempotency-key", format!("{session}/1"));
+        }
         request.config().max_redirects(0).timeout_global(Some(self.timeout)).build()
     }
 }

@@ -213,6 +213,9 @@ pub struct Status {
     pub history_ms: u64,
     /// The size of the history.
     pub history_bytes: u64,
+    /// The cause and the remedy, if the history is shorter than `storage.history_ms` for lack of room.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub short_history: Option<String>,
     /// The cause and the remedy of each alarm that the other fields do not explain.
     pub causes: BTreeMap<String, String>,
     /// When each alarm began, in RFC 3339.

@@ -1,16 +1,24 @@
-// Counts a folder's keys, and then deletes exactly those, each only if it has not changed since.
+// Deletes a folder as `quorate del --prefix` does: the node counts its keys, and then deletes
+// exactly those, at one revision.
 
-import { hasCode, Unknown } from "./client/errors.js";
 import { counted, countOf, element } from "./draw.js";
 import { exportFolder } from "./folder-export.js";
+import { encoded } from "./key-address.js";
 import { button, errorLine, heading, sentence, tools } from "./key-parts.js";
 import { readableParts } from "./listing.js";
 import { commandOn, keyName } from "./values.js";
 
-/** @typedef {import("./key-store.js").Counted} Counted */
+/**
+ * @typedef {object} Count The answer to `GET /v1/folder`.
+ * @property {number} revision
+ * @property {number} keys
+ * @property {{key_base64: string}[]} first
+ * @property {string | null} no_undo why the deletion could not be undone
+ */
+/** @typedef {{revision: number, deleted: number, left: number, no_undo: string | null}} Deleted */
 
-/** How many of the keys are named. */
-const NAMED = 8;
+/** The statuses with which a node says that it has deleted nothing. @param {number} status */
+const isRefusal = (status) => status < 500 || status === 501 || status === 503;
 
 export class FolderDeletion {
   #body = element("div", { role: "status" }, element("p", { class: "soft" }, "Counting the keys…"));
@@ -21,6 +29,7 @@ export class FolderDeletion {
     this.keys = keys;
     this.folder = folder;
     this.parts = readableParts(folder, keys.prefixes);
+    this.path = `/v1/folder?${this.parts.map((part) => `prefix=${encoded(part)}`).join("&")}`;
     const title = heading(keyName(folder), "delete this folder");
     this.element = element("div", { class: "deletion" }, title, this.#body, this.#tools);
     this.#count().catch((error) => this.#body.replaceChildren(errorLine(error)));
@@ -31,89 +40,93 @@ export class FolderDeletion {
   }
 
   async #count() {
-    /** @type {Counted[]} */
-    const found = [];
-    await this.keys.store.scan(this.parts, "names", (entries) => {
-      for (const { key, mod_revision: modRevision } of entries) found.push({ key, modRevision });
-    });
-    const count = countOf(found.length, "key");
+    /** @type {Count} */
+    const count = await this.keys.store.nodes.json(this.path);
+    const keys = countOf(count.keys, "key");
     const scope = this.parts[0] === this.folder ? "" : " that your token covers";
-    const names = found.slice(0, NAMED).map(({ key }) => element("li", {}, keyName(key)));
-    if (found.length > NAMED)
-      names.push(element("li", {}, `and ${counted(found.length - NAMED)} more`));
-    const rule = "A key that is added or changed from now on stays. There is no Undo for a folder.";
-    this.#body.replaceChildren(
-      element(
-        "p",
-        {},
-        "This folder and its subfolders hold ",
-        element("b", {}, count),
-        `${scope}.`,
-      ),
-      ...(found.length > 0
-        ? [element("ol", {}, ...names), element("p", { class: "soft" }, rule)]
-        : []),
-    );
-    if (found.length === 0) return;
+    const total = ["This folder and its subfolders hold ", element("b", {}, keys), `${scope}.`];
+    this.#body.replaceChildren(element("p", {}, ...total));
+    if (count.keys === 0) return;
+    this.#body.append(listOf(count), ruleOf(count));
+    const label = count.no_undo ? `Delete ${keys} for good` : `Delete ${keys}`;
     this.#tools.append(
       button("Export first", () => exportFolder(this.keys, this.folder)),
-      button(`Delete ${count}`, () => this.#delete(found), { class: "danger" }),
+      button(label, () => this.#delete(count), { class: "danger" }),
     );
   }
 
-  /** @param {Counted[]} found */
-  async #delete(found) {
-    const { changes, store } = this.keys;
-    const progress = element("progress", { max: found.length, value: 0, "aria-label": "Progress" });
-    const done = { checked: 0, deleted: 0, firstRevision: 0 };
-    let isStopped = false;
-    const deleteAll = async () => {
-      for await (const { checked, deleted, revision } of store.deleteUnchanged(found)) {
-        if (done.deleted === 0) done.firstRevision = revision;
-        done.checked += checked;
-        done.deleted += deleted;
-        progress.setAttribute("value", String(done.checked));
-        if (isStopped) break;
-      }
-    };
-    const stop = button("Stop", () => (isStopped = true));
+  /** @param {Count} count */
+  async #delete(count) {
+    const { changes } = this.keys;
     this.keys.go({ pane: "value" });
-    const words = ["Deleting ", keyName(this.folder)];
-    const problem = await changes
-      .during(words, deleteAll(), progress, stop)
-      .catch((error) => error);
-    const left = problem ? undefined : await store.count(this.parts).catch(() => undefined);
+    const words = await changes.during(["Deleting ", keyName(this.folder)], this.#send(count));
     this.keys.refresh();
-    changes.note(...this.#report(done, found.length, problem, left));
+    changes.note(...words);
   }
 
-  /**
-   * @param {{checked: number, deleted: number, firstRevision: number}} done
-   * @param {number} count
-   * @param {unknown} problem
-   * @param {number | undefined} left how many keys the folder has now, if that is known
-   */
-  #report({ checked, deleted, firstRevision }, count, problem, left) {
-    const least = problem instanceof Unknown ? "at least " : "";
-    const share = deleted === count ? "" : `${least}${counted(deleted)} of `;
-    const words = [`Deleted ${share}${countOf(count, "key")} in `, keyName(this.folder), ". "];
-    if (problem) {
-      const why = hasCode(problem, "unreachable")
-        ? "The cluster did not answer."
-        : sentence(problem);
-      words.push(element("span", { class: "bad" }, why), " ");
+  /** Asks the node to delete the keys, and describes the outcome. @param {Count} count */
+  async #send(count) {
+    const { store } = this.keys;
+    const path = `${this.path}&revision=${count.revision}&force=${Boolean(count.no_undo)}`;
+    try {
+      const answer = await store.nodes.ask(path, { method: "DELETE" });
+      const body = await answer.json();
+      if (answer.ok) {
+        store.awaitRevision(body.revision);
+        return this.#done(count, body);
+      }
+      if (isRefusal(answer.status)) return this.#refused(new Error(body.message));
+    } catch {
+      // The request may have arrived, whatever has become of its answer.
     }
-    if (left) {
-      const why = checked < count ? "you stopped" : "added or changed after the count";
-      words.push(element("b", {}, `${countOf(left, "key")} left: ${why}.`), " ");
+    return this.#unknown(count);
+  }
+
+  /** @param {Count} count @param {Deleted} result */
+  #done({ keys }, { revision, deleted, left, no_undo: noUndo }) {
+    const share = deleted === keys ? "" : `${counted(deleted)} of `;
+    const words = [`Deleted ${share}${countOf(keys, "key")} in `, keyName(this.folder), ". "];
+    if (left > 0) {
+      const rest = `${countOf(left, "key")} left: added or changed after the count.`;
+      words.push(element("b", {}, rest), " ");
     }
     if (deleted === 0) return words;
-    const options = `rollback --missing-only --to ${firstRevision - 1}`;
-    const command = commandOn(options, "--prefix=", this.folder);
-    return [
-      ...words,
-      "While the history lasts, this brings them back: ",
-      element("code", {}, command),
-    ];
+    return [...words, ...(noUndo ? ["That cannot be undone."] : this.#undo(revision - 1))];
   }
+
+  /** @param {Error} error */
+  #refused(error) {
+    const why = element("span", { class: "bad" }, sentence(error));
+    return ["Did not delete ", keyName(this.folder), ". ", why];
+  }
+
+  /** @param {Count} count */
+  #unknown({ keys, revision, no_undo: noUndo }) {
+    const doubt = element("span", { class: "bad" }, "The outcome is unknown.");
+    const words = [doubt, ` The ${countOf(keys, "key")} in `, keyName(this.folder)];
+    return [...words, " may have been deleted. ", ...(noUndo ? [] : this.#undo(revision))];
+  }
+
+  /** @param {number} revision the last one that had the keys */
+  #undo(revision) {
+    const words = `rollback --missing-only --to ${revision}`;
+    const command = commandOn(words, "--prefix=", ...this.parts);
+    return ["While the history lasts, this brings them back: ", element("code", {}, command)];
+  }
+}
+
+/** @param {Count} count */
+function listOf({ keys, first }) {
+  /** @type {(Node | string)[]} */
+  const names = first.map(({ key_base64: key }) => keyName(Uint8Array.fromBase64(key)));
+  if (keys > first.length) names.push(`and ${counted(keys - first.length)} more`);
+  return element("ol", {}, ...names.map((name) => element("li", {}, name)));
+}
+
+/** @param {Count} count */
+function ruleOf({ no_undo: noUndo }) {
+  const rule = "A key that is added or changed from now on stays.";
+  return noUndo
+    ? element("p", { class: "bad" }, `This cannot be undone: ${noUndo}. ${rule}`)
+    : element("p", { class: "soft" }, `${rule} Afterwards you get the command that undoes this.`);
 }

@@ -12,7 +12,7 @@ export async function exportFolder({ store, changes, prefixes }, folder) {
   let count = 0;
   // One page after the other, since each of its leases takes a request.
   let writing = Promise.resolve();
-  const scanning = store.scan(readableParts(folder, prefixes), "values", (entries) => {
+  const scanning = store.scan(readableParts(folder, prefixes), (entries) => {
     count += entries.length;
     writing = writing.then(async () => {
       const lines = [];

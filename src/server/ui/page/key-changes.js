@@ -19,6 +19,8 @@ export class Changes {
   #newest;
   /** The bars of the work under way. @type {Set<HTMLElement>} */
   #pending = new Set();
+  /** The reports of long work, newest first. @type {HTMLElement[]} */
+  #reports = [];
   element = element("div", { class: "changes", role: "status", tabindex: -1 });
 
   /** @param {import("./keys.js").Keys} keys */
@@ -55,10 +57,16 @@ export class Changes {
     }
   }
 
-  /** Reports long work. It stays when the user moves on. @param {...(Node | string)} words */
+  /** Reports long work, until the user dismisses that. @param {...(Node | string)} words */
   note(...words) {
-    const dismiss = button("Dismiss", () => this.#draw(), { class: "quiet" });
-    this.#draw(element("div", { class: "keybar" }, element("span", {}, ...words), dismiss));
+    const remove = () => {
+      this.#reports = this.#reports.filter((other) => other !== report);
+      this.#draw();
+    };
+    const dismiss = button("Dismiss", remove, { class: "quiet" });
+    const report = element("div", { class: "keybar" }, element("span", {}, ...words), dismiss);
+    this.#reports.unshift(report);
+    this.#draw();
     this.element.scrollIntoView({ block: "nearest" });
   }
 
@@ -115,7 +123,8 @@ export class Changes {
     if (this.element.contains(document.activeElement)) this.element.focus();
     const done = this.#done.at(-1);
     const bars = this.#pending.size === 0 && done ? this.#drawDone(done) : this.#pending;
-    this.element.replaceChildren(...bars, ...notes);
+    // Above the report, an earlier change's Undo would seem to belong to it.
+    this.element.replaceChildren(...this.#reports, ...bars, ...notes);
   }
 
   /** @param {Done} done */

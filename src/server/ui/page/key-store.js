@@ -8,7 +8,6 @@ import { after, entryOrNull, prefixEnd, sameBytes } from "./client/wire.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
 /** @typedef {Pick<Entry, "modRevision" | "value">} Seen A key as the user saw it. */
-/** @typedef {Pick<Entry, "key" | "modRevision">} Counted A key when it was counted. */
 /**
  * @typedef {{key: Uint8Array, before: Entry | null, after: Entry | null, revision: number}} Change
  */
@@ -17,8 +16,6 @@ import { after, entryOrNull, prefixEnd, sameBytes } from "./client/wire.js";
 const CATCH_UP_MS = 2000;
 const HISTORY_MS = 8000;
 const LEASE_MS = 3000;
-/** The keys that one transaction deletes: the default of `limits.txn_ops`. */
-const BATCH = 128;
 
 /** The key is not as the user saw it, so nothing was written. */
 export class Conflict extends Error {
@@ -90,13 +87,11 @@ export class KeyStore {
   }
 
   /**
-   * Reads all keys with these prefixes, and returns the first page's revision. Values are all of
-   * that revision. Names may be newer, so they need no history.
+   * Reads all keys with these prefixes at one revision, and returns that.
    * @param {Uint8Array[]} prefixes
-   * @param {"names" | "values"} what
    * @param {(entries: any[]) => void} onPage
    */
-  async scan(prefixes, what, onPage) {
+  async scan(prefixes, onPage) {
     // With a connection of its own, it goes on if the user leaves the view.
     const reader = new Caller(this.#open(true));
     const read = (/** @type {object} */ args) => this.#readFrom(reader, "range", args);
@@ -104,8 +99,7 @@ export class KeyStore {
     try {
       for (const prefix of prefixes) {
         for (let start = prefix, more = true; more;) {
-          const range = { start, end: prefixEnd(prefix), keys_only: what === "names" };
-          const page = await readAt(read, range, what === "values" ? revision : undefined);
+          const page = await readAt(read, { start, end: prefixEnd(prefix) }, revision);
           revision ??= page.revision;
           onPage(page.entries);
           more = page.more;
@@ -116,12 +110,6 @@ export class KeyStore {
     } finally {
       reader.close();
     }
-  }
-
-  /** @param {Uint8Array[]} prefixes */
-  async count(prefixes) {
-    const pages = prefixes.map((prefix) => this.read("range", { prefix, count_only: true }));
-    return (await Promise.all(pages)).reduce((sum, page) => sum + page.count, 0);
   }
 
   /** @param {number} lease @returns {Promise<number>} */
@@ -135,31 +123,9 @@ export class KeyStore {
     }
   }
 
-  /**
-   * Deletes the keys that have not changed, and reports each transaction. The session executes each
-   * at most once, also if it is sent again to a new leader.
-   * @param {Counted[]} keys
-   */
-  async *deleteUnchanged(keys) {
-    const writer = new Caller(this.#open(false));
-    try {
-      for (let from = 0, size = BATCH; from < keys.length;) {
-        const success = keys.slice(from, from + size).map(deleteIfUnchanged);
-        try {
-          const { results, revision } = await writer.call("transaction", { success });
-          this.#written = { revision, until: performance.now() + CATCH_UP_MS };
-          const deleted = results.filter((/** @type {any} */ result) => result.succeeded).length;
-          from += success.length;
-          yield { checked: success.length, deleted, revision };
-        } catch (error) {
-          // The keys are very long, or the node's limits are lower.
-          if (size === 1 || !hasCode(error, "too_large")) throw error;
-          size /= 2;
-        }
-      }
-    } finally {
-      writer.close();
-    }
+  /** Makes the next reads wait for the page's own write. @param {number} revision */
+  awaitRevision(revision) {
+    this.#written = { revision, until: performance.now() + CATCH_UP_MS };
   }
 
   /**
@@ -176,7 +142,7 @@ export class KeyStore {
       const before = await writer.get(key);
       if (!isAsSeen(before, seen)) throw new Conflict(before);
       const { swapped, entry, revision } = await swap(writer, key, before, wanted);
-      this.#written = { revision, until: performance.now() + CATCH_UP_MS };
+      this.awaitRevision(revision);
       if (!swapped) throw new Conflict(entryOrNull(entry));
       return { key, before, after: entryOrNull(entry), revision };
     } finally {
@@ -222,17 +188,6 @@ async function readAt(read, range, revision) {
     throw new Error(message, { cause });
   }
 }
-
-/**
- * Unlike `delete`, `delete_range` keeps the key's lease for a rollback.
- * @param {Counted} counted
- */
-const deleteIfUnchanged = ({ key, modRevision }) => ({
-  transaction: {
-    compare: [{ key, target: "mod_revision", op: "=", mod_revision: modRevision }],
-    success: [{ delete_range: { start: key, end: after(key) } }],
-  },
-});
 
 /**
  * Also compares the value, because a recreated cluster uses the same revisions again.

@@ -123,14 +123,14 @@ const quoted = (word) =>
   /^[\w./:@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
 /**
- * A command line that ends with a key.
+ * A command line that ends with keys.
  * @param {string} words the command and its other options
- * @param {string} before what comes directly before the key
- * @param {Uint8Array} key
+ * @param {string} before what comes directly before each key
+ * @param {...Uint8Array} keys
  */
-export function commandOn(words, before, key) {
-  const text = asText(key);
-  const isPlain = text !== undefined && !HIDDEN_IN_KEYS.test(text);
-  const word = quoted(isPlain ? text : bytewise(key).replace(/[^!-~]|\\/g, byteSign));
-  return `quorate ${words} ${isPlain ? "" : "--escaped "}${before}${word}`;
+export function commandOn(words, before, ...keys) {
+  const isPlain = keys.map(asText).every((it) => it !== undefined && !HIDDEN_IN_KEYS.test(it));
+  const wordOf = (/** @type {Uint8Array} */ key) =>
+    before + quoted(isPlain ? String(asText(key)) : bytewise(key).replace(/[^!-~]|\\/g, byteSign));
+  return `quorate ${words} ${isPlain ? "" : "--escaped "}${keys.map(wordOf).join(" ")}`;
 }

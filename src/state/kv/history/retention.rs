@@ -70,7 +70,7 @@ struct LargeRemoval {
 pub(super) struct Removal {
     revisions: Option<(u64, u64)>,
     count: u64,
-    weight: Weight,
+    pub(super) weight: Weight,
 }
 
 impl Removal {
@@ -82,27 +82,13 @@ impl Removal {
     }
 }
 
-/// How far back a history reaches.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
-    /// See [`History::oldest`].
-    pub oldest: u64,
-    /// See [`History::compacted`]; 0 for none.
-    pub compacted: u64,
-    /// The age of the oldest change, by the cluster clock. The real age may be greater.
-    pub seconds: u64,
-    /// See [`History::bytes`].
-    pub bytes: u64,
-    /// See [`History::memory_bytes`].
-    pub memory_bytes: u64,
-    /// Whether a limit has evicted a change that no client has compacted.
-    pub is_cut: bool,
-    /// See [`History::shared_bound`].
-    pub bound: Option<u64>,
-    /// See [`History::retention`].
-    pub retention: Option<Retention>,
-    /// See [`Command::KeepHistory`](crate::kv::Command::KeepHistory).
-    pub stores_prefixes: bool,
+/// A limit of the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// On its size, including the values in files.
+    Size,
+    /// On its memory.
+    Memory,
 }
 
 pub(in crate::kv) fn second_of(clock_ms: u64) -> u32 {
@@ -115,23 +101,6 @@ impl History {
     #[must_use]
     pub fn retention(&self) -> Option<Retention> {
         self.rule.map(|rule| rule.retention)
-    }
-
-    /// How far back the history reaches, in logarithmic time.
-    #[must_use]
-    pub fn reach(&self) -> Reach {
-        let first = self.from(self.oldest()).next();
-        Reach {
-            oldest: self.oldest(),
-            compacted: self.compacted.unwrap_or(0),
-            seconds: first.map_or(0, |change| self.second.saturating_sub(change.second).into()),
-            bytes: self.bytes(),
-            memory_bytes: self.memory_bytes(),
-            is_cut: self.oldest() > self.compacted.unwrap_or(0).max(self.begun_after + 1),
-            bound: self.shared_bound(),
-            retention: self.retention(),
-            stores_prefixes: self.stores_prefixes,
-        }
     }
 
     /// The estimated memory of the retained changes, once their large values are in files.
@@ -159,37 +128,69 @@ impl History {
         self.second = second_of(clock_ms);
         let removed = std::mem::take(&mut self.removing);
         let Some(mut rule) = self.rule else { return };
-        // A removal that fits in the history must not replace a larger removal as the exempt one.
-        let is_minor = removed.weight.bytes <= self.exempt(&rule).bytes.min(self.bound / 2);
         if let Some((first_revision, last_revision)) = removed.revisions
-            && removed.count > 1
-            && removed.weight.bytes > self.bound / SHARE
-            && !is_minor
+            && self.is_large(&rule, &removed)
         {
             rule.large_removal =
                 LargeRemoval { first_revision, last_revision, second: self.second };
             self.large_weight = removed.weight;
             self.rule = Some(rule);
         }
-        let free = rule.retention.quota_bytes.saturating_sub(size);
         // Evicting a removal takes time, so a large removal is evicted in parts.
         let mut allowed = removed.count + CHUNK as u64;
-        while allowed > 0 && self.exceeds(&rule, free) {
+        while allowed > 0 && self.exceeds(&rule, size) {
             allowed = allowed.saturating_sub(self.evict_oldest());
         }
     }
 
-    /// Whether the oldest chunk must go. The quota has `free` bytes left.
-    fn exceeds(&self, rule: &Rule, free: u64) -> bool {
-        let Retention { recent_bytes, removal_bytes, memory_bytes, .. } = rule.retention;
+    /// Whether a removal becomes the exempt one.
+    fn is_large(&self, rule: &Rule, removed: &Removal) -> bool {
+        // A removal that fits in the history must not replace a larger removal as the exempt one.
+        let is_minor = removed.weight.bytes <= self.exempt(rule).bytes.min(self.bound / 2);
+        removed.count > 1 && removed.weight.bytes > self.bound / SHARE && !is_minor
+    }
+
+    /// Whether the oldest chunk must go. The state has `size` bytes.
+    fn exceeds(&self, rule: &Rule, size: u64) -> bool {
+        let Retention { recent_bytes, memory_bytes, .. } = rule.retention;
         let Some(oldest) = self.chunks.get(self.evicted) else { return false };
-        let exempt = self.exempt(rule);
-        let bytes = self.weight.bytes.saturating_sub(exempt.bytes.min(removal_bytes));
+        let Weight { bytes, memory } = self.counted(self.weight, self.exempt(rule), Some(size));
         let is_recent = |last: &KeyChange| self.check(last) && self.is_recent(rule, last.second);
         let is_too_old = || !oldest.changes.last().is_some_and(is_recent);
         self.bound == 0
-            || self.weight.memory.saturating_sub(exempt.memory.min(free)) > memory_bytes
+            || memory > memory_bytes
             || (bytes > self.bound && (bytes > recent_bytes || is_too_old()))
+    }
+
+    /// The part of `weight` that counts towards the limits, if `exempt` is that of a large removal.
+    /// Without the state's `size`, the whole quota counts as unused.
+    pub(super) fn counted(&self, mut weight: Weight, exempt: Weight, size: Option<u64>) -> Weight {
+        if let Some(Rule { retention, .. }) = &self.rule {
+            let free = retention.quota_bytes.saturating_sub(size.unwrap_or(0));
+            let bytes = exempt.bytes.min(retention.removal_bytes);
+            weight -= Weight { bytes, memory: exempt.memory.min(free) };
+        }
+        weight
+    }
+
+    /// The limits on changes that have just been made.
+    pub(super) fn limits(&self) -> Weight {
+        let recent = self.retention().filter(|it| it.recent_ms > 0).map_or(0, |it| it.recent_bytes);
+        let memory = self.retention().map_or(u64::MAX, |it| it.memory_bytes);
+        Weight { bytes: self.bound.max(recent), memory }
+    }
+
+    pub(super) fn exempt_now(&self) -> Weight {
+        self.rule.as_ref().map(|rule| self.exempt(rule)).unwrap_or_default()
+    }
+
+    /// The exempt part of the changes from the revision `now` on, once `removed` has followed them.
+    pub(super) fn exempt_after(&self, removed: &Removal, now: u64) -> Weight {
+        match self.rule.filter(|rule| rule.retention.recent_ms > 0) {
+            Some(rule) if self.is_large(&rule, removed) => removed.weight,
+            Some(rule) if rule.large_removal.last_revision == now => self.exempt(&rule),
+            Some(_) | None => Weight::default(),
+        }
     }
 
     /// The weight of the large removal, while it is recent.

@@ -26,6 +26,7 @@ use result::{Entries, Found};
 
 pub(super) mod count_cache;
 pub(super) mod etcd_range;
+pub(super) mod folder_deletion;
 pub(super) mod inventory;
 pub(super) mod line;
 mod old_revisions;

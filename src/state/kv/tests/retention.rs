@@ -8,7 +8,8 @@ use quorate_protocol::wire::client::{Get, KeyRange, Range};
 use super::history::{entries, keeping};
 use super::*;
 use crate::kv::{
-    Builder, MemoryFiles, Order, ReadOp, Retention, Selection, Spill, Step, Transaction, Writer,
+    Builder, Limit, MemoryFiles, Order, ReadOp, Retention, Selection, Spill, Step, Transaction,
+    Writer,
 };
 
 const MINUTE: u64 = 60_000;
@@ -89,6 +90,38 @@ fn recent_changes_end_at_their_limits_of_size_and_of_memory() {
     assert!((298_000..=300_000).contains(&bytes), "{bytes}");
     let (bytes, memory) = history_with(Retention { memory_bytes: 100_000, ..ROOMY });
     assert!((99_000..=100_000).contains(&memory) && bytes > 4 * memory, "{bytes}, {memory}");
+}
+
+#[test]
+fn the_reach_has_the_time_of_the_newest_lost_change_and_the_limit_that_took_it() {
+    let write_at = |replica: &mut Replica, minute: u64, count: u64| {
+        replica.apply(&Command::Time { unix_ms: minute * MINUTE }).unwrap();
+        (0..count).for_each(|_| _ = write(replica, "a", 1_000));
+        let cut = replica.state.history().reach().cut;
+        cut.map(|cut| (cut.unix_ms / MINUTE, cut.limit))
+    };
+    for (retention, limit) in [
+        (Retention { memory_bytes: 30_000, ..ROOMY }, Limit::Memory),
+        (Retention { recent_bytes: 100_000, ..ROOMY }, Limit::Size),
+    ] {
+        let mut replica = retaining(50_000, retention);
+        assert_eq!(write_at(&mut replica, 1, 10), None, "a young history has lost nothing");
+        assert_eq!(write_at(&mut replica, 2, 500), Some((2, limit)));
+        assert_eq!(replica.reloaded().state.history().reach(), replica.state.history().reach());
+        replica.write(WriteOp::Compact { revision: replica.revision() }).unwrap();
+        assert_eq!(write_at(&mut replica, 3, 1), None, "a client has asked for that");
+    }
+    // After a pause, the oldest change is new although only old ones have gone.
+    let mut replica = retaining(50_000, ROOMY);
+    write_at(&mut replica, 1, 10);
+    replica.advance(60 * MINUTE);
+    assert_eq!(write_at(&mut replica, 61, 100).map(|(minute, _)| minute), Some(1));
+    assert_eq!(replica.state.history().reach().age_ms(62 * MINUTE), MINUTE);
+
+    let mut small = keeping(50_000);
+    write_at(&mut small, 1, 5);
+    small.write(WriteOp::Compact { revision: small.revision() }).unwrap();
+    assert_eq!(small.reloaded().state.history().reach().cut, None);
 }
 
 #[test]
