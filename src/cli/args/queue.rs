@@ -45,6 +45,10 @@ pub enum QueueCommand {
         /// Move the items to the end of this queue. With --all, also those that are not dead
         #[arg(long, value_name = "QUEUE")]
         to: Option<String>,
+        /// Retry only the items that died in this queue. Items outside QUEUE/dead return only to a
+        /// queue that you name, since whoever may write them can forge their origin
+        #[arg(long, value_name = "QUEUE")]
+        from: Option<String>,
     },
     /// Remove items for good
     Remove {

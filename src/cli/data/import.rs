@@ -7,7 +7,7 @@ use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_client::{Client, Error, Limits, Pending, Txn};
 use quorate_etcd::Code;
-use quorate_protocol::wire::client::{Expiring, Get, LeaseOp, Op, Put, Success};
+use quorate_protocol::wire::client::{Delete, Expiring, Get, LeaseOp, Op, Put, Success};
 use quorate_state::kv::copy::CopyOp;
 use quorate_tools::text::escape;
 use serde_json::{Value, json};
@@ -45,13 +45,15 @@ struct Pass {
     started: Instant,
     done: u64,
     bytes: u64,
+    /// The records of queues that were not written, because the store is further already.
+    left_out: u64,
 }
 
 impl Pass {
     fn new(message: &'static str, total: Option<u64>, quiet: bool) -> Self {
         let bar = bar(total, quiet);
         bar.set_message(message);
-        Self { bar, started: Instant::now(), done: 0, bytes: 0 }
+        Self { bar, started: Instant::now(), done: 0, bytes: 0, left_out: 0 }
     }
 
     fn finished(&mut self, record: &Record, read: u64) {
@@ -65,6 +67,10 @@ impl Pass {
 
     fn imported(&mut self, held: &BufferedRecord) {
         held.notes.iter().chain([&held.record]).for_each(|it| self.finished(it, held.read));
+    }
+
+    fn leave_out(&mut self, held: &BufferedRecord) {
+        self.left_out += 1 + held.notes.len() as u64;
     }
 
     fn seconds(&self) -> f64 {
@@ -187,7 +193,7 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
         let more = incoming.as_mut().filter(|_| waiting.len() < args.outstanding.max(1));
         match next(more, waiting.front_mut()).await {
             // Writing it again would count as an attempt, or end its delay.
-            Next::Received(Ok(held)) if stored.has(&held.record) => pass.imported(&held),
+            Next::Received(Ok(held)) if stored.has(&held.record) => pass.leave_out(&held),
             Next::Received(Ok(held)) => {
                 raising.above(held.etcd_revision).await?;
                 let pending = client.submit(write_of(&held), None);
@@ -202,9 +208,13 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
             Next::Answered(outcome) => {
                 let Some((held, _)) = waiting.pop_front() else { break };
                 let reply = outcome.map_err(Failed::from);
-                let written = reply.and_then(|it| imported_items::check_reply(&held.record, &it));
-                written.map_err(|failed| stopped(failed, &held.record, pass.done))?;
-                pass.imported(&held);
+                let reply = reply
+                    .and_then(|it| imported_items::check_reply(&held.record, &it).map(|()| it));
+                let reply = reply.map_err(|failed| stopped(failed, &held.record, pass.done))?;
+                match imported_items::was_left_out(&held.record, &reply) {
+                    true => pass.leave_out(&held),
+                    false => pass.imported(&held),
+                }
             }
         }
     }
@@ -213,7 +223,9 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
     if wrong.is_none() && common.quiet && !common.json() {
         return Ok(());
     }
-    let Some(wrong) = wrong else { return summary(common, "imported", &pass, &json!({})) };
+    let Some(wrong) = wrong else {
+        return summary(common, "imported", &pass, &json!({"left_out": pass.left_out}));
+    };
     let message = format!(
         "{}. The {} records before it are written, and none after it",
         wrong.message, pass.done
@@ -222,6 +234,9 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
 }
 
 fn write_of(BufferedRecord { record, notes, .. }: &BufferedRecord) -> Op {
+    if let Some(number) = imported_items::counter_in(record) {
+        return imported_items::unless_higher(record, number).into();
+    }
     if !is_item(&record.key) {
         return put(record);
     }
@@ -230,6 +245,9 @@ fn write_of(BufferedRecord { record, notes, .. }: &BufferedRecord) -> Op {
 }
 
 fn put(record: &Record) -> Op {
+    if record.expiry.is_over() {
+        return Op::Delete(Delete { key: record.key.clone(), ..Delete::default() });
+    }
     let put = Put { key: record.key.clone(), value: record.value.clone(), ..Put::default() };
     let Some(left_ms) = record.expiry.left_ms() else { return Op::Put(put) };
     Op::Expiring { write: Expiring::Put(put), ttl_ms: left_ms.max(LeaseOp::SHORTEST_MS) }
@@ -292,8 +310,13 @@ fn summary(common: &Common, verb: &str, pass: &Pass, more: &Value) -> Result<(),
         return print_line(value);
     }
     let mib = pass.bytes / (1 << 20);
+    let left_out = match pass.left_out {
+        0 => String::new(),
+        count => format!("; left out {count} of queues that have the item, or a higher counter"),
+    };
     print_line(format_args!(
-        "{verb} {} records ({mib} MiB of keys and values) in {seconds:.1} s, {rate:.0} records/s",
+        "{verb} {} records ({mib} MiB of keys and values) in {seconds:.1} s, {rate:.0} \
+         records/s{left_out}",
         pass.done
     ))
 }
@@ -403,6 +426,11 @@ fn compare(record: &Record, times: Option<u64>, answer: &Success, findings: &mut
         }
         return;
     };
+    let stored = Record { value: entry.value.clone(), ..record.clone() };
+    let counters = imported_items::counter_in(&stored).zip(imported_items::counter_in(record));
+    if counters.is_some_and(|(stored, exported)| stored > exported) {
+        return;
+    }
     if entry.value != record.value {
         findings.report(|f| &mut f.different, &record.key, "has another value");
     } else if expires && entry.lease == 0 {

@@ -1,4 +1,5 @@
-//! Compares the items of queues in a file with those in the store, so that `import` replaces none.
+//! Compares the items of queues in a file with those in the store, so that `import` replaces none,
+//! and lowers no counter.
 //!
 //! An item is known by its queue, its number and its value. Its key also shows whether it is delayed,
 //! which may have changed since the export.
@@ -7,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 
 use quorate_client::{Client, KeyRange, Range, Success, Txn};
-use quorate_protocol::wire::client::{QueueKey, QueuePart};
+use quorate_protocol::wire::client::{QueueKey, QueuePart, Relation, Target};
 use quorate_tools::text::escape;
 
 use crate::cli::shared::output::{Failed, exit};
@@ -67,6 +68,29 @@ pub(super) fn if_free(item: &Record, writes: Txn) -> Txn {
     let ready = QueueKey::parse(&item.key).map(|key| QueueKey { part: QueuePart::Item, ..key });
     let keys = [ready.map_or_else(|| item.key.clone(), |key| key.to_bytes()), item.key.clone()];
     keys.iter().fold(writes.otherwise(), |txn, key| txn.if_absent(key).get(key))
+}
+
+/// The number in a record that is a queue's counter.
+pub(super) fn counter_in(Record { key, value, expiry }: &Record) -> Option<i64> {
+    let is_counter = key.starts_with(&QueueKey::counter("")) && QueueKey::parse(key).is_none();
+    let text = str::from_utf8(value).ok().filter(|_| is_counter && expiry.left_ms().is_none())?;
+    text.parse().ok().filter(|number| *number >= 0)
+}
+
+/// Writes a counter unless the stored one is higher, so that no number is given out twice.
+pub(super) fn unless_higher(counter: &Record, number: i64) -> Txn {
+    // A text cannot be compared with a number. The colon follows the digits.
+    Txn::new()
+        .when(&counter.key, Relation::Greater, Target::Value("0".into()))
+        .when(&counter.key, Relation::Less, Target::Value(":".into()))
+        .if_number(&counter.key, Relation::Greater, number)
+        .otherwise()
+        .put(&counter.key, &counter.value)
+}
+
+/// Whether a reply shows that the store had the item already, or a higher counter.
+pub(super) fn was_left_out(record: &Record, reply: &Success) -> bool {
+    matches!(reply, Success::Transaction { succeeded, .. } if *succeeded != is_item(&record.key))
 }
 
 /// Fails if the reply to [`if_free`] shows another item.

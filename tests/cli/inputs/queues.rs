@@ -48,6 +48,25 @@ async fn a_dead_item_shows_its_error_and_is_retried_in_its_own_queue() {
 }
 
 #[tokio::test]
+async fn a_dead_item_returns_to_no_other_queue_than_the_operator_has_named() {
+    let shell = Shell::new();
+    let queue = shell.queue().await.max_attempts(1);
+    for value in ["own", "forged"] {
+        queue.put(value).await.unwrap();
+        queue.take().await.unwrap().give_back().await.unwrap();
+    }
+    let origin = r#"'{"queue":"secret","number":1,"attempts":1}'"#;
+    shell.ok(&format!("quorate put queue/mails/dead/{:019}/origin {origin}", 2));
+    shell.refused("quorate queue retry mails/dead --all --yes", r#"in "mails", "secret""#);
+    shell.refused("quorate queue retry mails/dead 2", "--from");
+    shell.refused("quorate queue retry mails/dead 1 2 --from mails", "not each");
+    assert_eq!(shell.json("queue retry mails/dead --all --yes --from mails")["retried"], 1);
+    assert_eq!(shell.json("queue count secret")["ready"], 0);
+    shell.ok("quorate queue retry mails/dead 2 --from secret");
+    assert_eq!(shell.json("queue show secret")["items"][0]["value"], "forged");
+}
+
+#[tokio::test]
 async fn items_are_removed_only_if_all_exist_and_taken_ones_only_by_force() {
     let shell = Shell::with("[limits]\nrange_page_entries = 2\n");
     shell.ok("quorate queue put mails now; for n in a b c d; do quorate queue put mails $n --delay 1d; done");
@@ -82,8 +101,8 @@ fn a_key_shows_its_time_and_is_extended_and_each_write_with_a_time_is_one_entry(
         let [first, second] = [(); 2].map(|()| shell.json(line)["index"].as_u64().unwrap());
         second - first
     };
-    let fewest = |line| (0..4).map(|_| entries_between(line)).min();
-    assert!(fewest("put a 1 --ttl 1h") <= fewest("put a 1"));
+    let plain = (0..4).map(|_| entries_between("put a 1")).min().unwrap();
+    wait_until("as few entries", || entries_between("put a 1 --ttl 1h") <= plain);
 }
 
 #[test]
@@ -108,6 +127,28 @@ fn a_key_that_has_expired_since_its_export_stays_gone() {
     // The time that the node reports can be a little longer than the key lasts.
     wait_until("its end in the file", || shell.run("quorate verify file").status.success());
     assert_eq!(shell.ok("quorate -q import file 2>/dev/null; quorate ls"), "lasting\n");
+}
+
+#[test]
+fn the_last_record_of_a_key_counts_even_if_it_has_expired() {
+    let shell = Shell::new();
+    shell.write(
+        "file",
+        "key\tvalue\tttl_ms\na\t1\t-1.0\nb\t1\t\nb\t2\t\nc\t1\t\nc\t2\t-2\nd\t1\t-2\n",
+    );
+    shell.ok("quorate put d 0; quorate import --header file; quorate verify --header file");
+    assert_eq!(shell.ok("quorate ls"), "a\nb\nd\n");
+}
+
+#[test]
+fn an_import_lowers_no_counter_and_counts_only_what_it_writes() {
+    let shell = Shell::new();
+    shell.ok("quorate put queue/text 1; quorate queue put mails a; quorate export >file");
+    shell.ok("quorate put queue/text x; quorate queue put mails b; quorate queue remove mails 2");
+    let summary = shell.json("import file");
+    assert_eq!([&summary["records"], &summary["left_out"]], [1, 2]);
+    shell.ok("quorate verify file");
+    assert_eq!(shell.ok("quorate queue put mails c"), "3\n");
 }
 
 #[tokio::test]
@@ -184,4 +225,20 @@ async fn a_rollback_of_missing_keys_ends_no_delay_and_drops_no_item_silently() {
         assert_eq!(item.value(), expected);
         item.acknowledge().await.unwrap();
     }
+}
+
+#[test]
+fn a_delayed_item_that_comes_back_gets_its_own_number_and_an_undo_says_that_it_has_moved() {
+    let shell = Shell::new();
+    shell.ok("quorate queue put mails old --delay 1d");
+    let revision = shell.json("put mark 1")["revision"].take();
+    shell.ok("quorate del --prefix queue/ --yes; quorate queue put mails new");
+    let rollback = "XDG_STATE_HOME=$PWD quorate rollback --yes";
+    shell.ok(&format!("{rollback} --prefix queue/ --to {revision} --missing-only --force"));
+    wait_until("the new number", || shell.run("quorate queue show mails 2").status.success());
+    let undone = shell.run(&format!("{rollback} --undo quorate/*.done"));
+    assert_eq!(undone.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&undone.stdout).contains("renumbered"), "{undone:?}");
+    shell.ok("quorate queue remove mails --all --state delayed --yes");
+    assert_eq!(shell.json("queue show mails")["items"][0]["value"], "new");
 }

@@ -1,5 +1,7 @@
 //! `queue retry` and `queue remove`. Each item is one write, so both can be stopped and run again.
 
+use std::collections::BTreeSet;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, ItemState, QueueItem, Success};
 use quorate_protocol::wire::client::{QueueAction, QueueOp};
@@ -14,29 +16,72 @@ use crate::cli::shared::output::{Failed, exit, print_line};
 /// How many writes are in flight.
 const AT_ONCE: usize = 128;
 
+/// The most queues that a message names.
+const SHOWN_QUEUES: usize = 10;
+
+/// The queues that the operator has named for a retry.
+#[derive(Clone, Copy)]
+pub(super) struct Route<'a> {
+    pub(super) from: Option<&'a str>,
+    pub(super) to: Option<&'a str>,
+}
+
 pub(super) async fn retry(
     common: &Common,
     client: &Client,
     chosen: &ChosenItems,
-    to: Option<&str>,
+    Route { from, to }: Route<'_>,
 ) -> Result<(), Failed> {
     let name = &chosen.name;
-    let target = |item: &QueueItem| {
-        let origin = item.origin.as_ref().map(|origin| origin.queue.as_str());
-        to.or(origin).or(name.strip_suffix(DEAD)).map(str::to_owned)
-    };
     let mut items = find(client, chosen, None).await?;
+    if let Some(from) = from {
+        let count = items.len();
+        items.retain(|item| origin_of(item, name) == Some(from));
+        if items.is_empty() || (!chosen.all && items.len() < count) {
+            let which = if chosen.all { "no item" } else { "not each of these items" };
+            let text = format!("{which} has died in the queue \"{}\"", escape(from.as_bytes()));
+            return Err(Failed::new(exit::NO, "not_found", text));
+        }
+    }
+    // An origin is an ordinary key, so it must not decide what the operator's token writes.
+    let target = to.or(from).or(name.strip_suffix(DEAD));
+    if to.or(from).is_none() {
+        require_origin(&items, name, target)?;
+    }
     if chosen.all {
         // Delayed items run early only if they are named.
-        items.retain(|item| target(item).is_some());
-        if items.is_empty() {
+        let Some(target) = target.filter(|_| !items.is_empty()) else {
             return Err(no_dead_items(client, name).await?);
-        }
-        confirm(&question("retry", &items, name), chosen.yes)?;
+        };
+        let verb = format!("retry in \"{}\"", escape(target.as_bytes()));
+        confirm(&question(&verb, &items, name), chosen.yes)?;
     }
-    let actions = items.iter().map(|it| QueueAction::Retry { number: it.number, to: target(it) });
+    let retry = |number| QueueAction::Retry { number, to: target.map(str::to_owned) };
+    let actions = items.iter().map(|item| retry(item.number));
     let left = "try again once their workers have given them back";
     execute(client, name, actions).await?.report(common, "retried", left)
+}
+
+/// The queue in which an item of the queue `name` has died. The dead items of 0.8.0 have no origin.
+fn origin_of<'a>(item: &'a QueueItem, name: &'a str) -> Option<&'a str> {
+    item.origin.as_ref().map(|origin| origin.queue.as_str()).or(name.strip_suffix(DEAD))
+}
+
+/// Fails if an item has died in another queue than the `expected` one.
+fn require_origin(items: &[QueueItem], name: &str, expected: Option<&str>) -> Result<(), Failed> {
+    let origins: BTreeSet<&str> = items.iter().filter_map(|item| origin_of(item, name)).collect();
+    if origins.iter().all(|origin| Some(*origin) == expected) {
+        return Ok(());
+    }
+    let quoted = |origin: &&str| format!("\"{}\"", escape(origin.as_bytes()));
+    let shown: Vec<String> = origins.iter().take(SHOWN_QUEUES).map(quoted).collect();
+    let more = if origins.len() > SHOWN_QUEUES { " and others" } else { "" };
+    Err(Failed::usage(format!(
+        "these items say that they have died in {}{more}, which any writer of \"{}\" can claim. Add \
+         --from QUEUE to retry those of one queue there. Nothing was changed",
+        shown.join(", "),
+        escape(name.as_bytes())
+    )))
 }
 
 pub(super) async fn remove(

@@ -9,6 +9,7 @@ use quorate_client::{Client, ItemState, QueueItem, QueueItems};
 use quorate_tools::text::escape;
 use serde_json::json;
 
+use self::change::Route;
 use crate::cli::args::{Common, QueueCommand, QueuePutArgs, QueueState};
 use crate::cli::shared::connect::{self, short_lived};
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
@@ -37,9 +38,15 @@ pub async fn queue(common: &Common, command: &QueueCommand) -> Result<(), Failed
             show(common, &reader().await?, all_of(name, *state), *limit).await
         }
         QueueCommand::Put(args) => put(common, args).await,
-        QueueCommand::Retry { items, to } => {
+        QueueCommand::Retry { items, to, from } => {
             in_session(common, async |client| {
-                change::retry(common, client, items, to.as_deref()).await
+                change::retry(
+                    common,
+                    client,
+                    items,
+                    Route { from: from.as_deref(), to: to.as_deref() },
+                )
+                .await
             })
             .await
         }

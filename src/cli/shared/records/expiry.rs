@@ -42,7 +42,8 @@ impl Expiry {
     /// Sets the field `name`. As in Redis's answers, -1 is never and -2 is a key that is gone.
     pub(super) fn with(self, name: &str, text: &str) -> Result<Self, String> {
         let text = text.trim();
-        match (name, text.strip_suffix(".0").unwrap_or(text).parse()) {
+        let text = text.strip_suffix(".0").filter(|whole| !whole.is_empty()).unwrap_or(text);
+        match (name, text.parse()) {
             _ if matches!(text, "" | "-1") => Ok(self),
             _ if text == "-2" => Ok(Self { expires_ms: Some(0), ..self }),
             (TTL, Ok(ms @ 1..=LeaseOp::LONGEST_MS)) => Ok(Self { ttl_ms: Some(ms), ..self }),

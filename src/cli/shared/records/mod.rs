@@ -309,6 +309,8 @@ impl<'a> Records<'a> {
                 "keys that had a lease are left out, because the file does not say when they \
                  expire. To import them, give them a field `ttl_ms`",
             ),
+            // The last record of a key counts, so this one removes the value of an earlier one.
+            Some(0) if self.repeated.has(&record.key) => None,
             Some(_) if self.skip_leased => Some("keys that expire are left out"),
             Some(0) => Some("keys that have expired are left out"),
             Some(_) | None => None,

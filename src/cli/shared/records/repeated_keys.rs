@@ -17,17 +17,18 @@ pub(super) struct RepeatedKeys {
 }
 
 impl RepeatedKeys {
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        self.seen.contains(&self.hasher.hash_one(key))
+    }
+
     /// A warning, if this is the first key that repeats an earlier one.
     pub(super) fn check(&mut self, key: &[u8]) -> Option<String> {
-        if self.has_warned {
-            return None;
-        }
         let hash = self.hasher.hash_one(key);
-        self.has_warned = match self.seen.len() < MOST_KEYS {
+        let is_repeated = match self.seen.len() < MOST_KEYS {
             true => !self.seen.insert(hash),
             false => self.seen.contains(&hash),
         };
-        self.has_warned.then(|| {
+        (is_repeated && !std::mem::replace(&mut self.has_warned, true)).then(|| {
             format!(
                 "the key \"{}\" is repeated, and its last value counts. Further repeated keys are \
                  not reported",
