@@ -39,7 +39,7 @@ const ANSWERED: [(&str, u16); 15] = [
     ("/ui/main.js", 200),
 ];
 
-const REFUSED: [(&str, &str); 36] = [
+const REFUSED: [(&str, &str); 41] = [
     ("GET", STALE_READ),
     ("GET", "/v1/kv/tenant-a"),
     ("PUT", "/v1/kv/tenant-a"),
@@ -67,6 +67,11 @@ const REFUSED: [(&str, &str); 36] = [
     ("GET", "/v1/revision?time_ms=1"),
     ("GET", "/v1/folder?prefix=a"),
     ("DELETE", "/v1/folder?prefix=a&revision=1"),
+    ("GET", "/v1/queues"),
+    ("GET", "/v1/queues/mails"),
+    ("GET", "/v1/queues/mails?op=items"),
+    ("POST", "/v1/queues/mails?op=put"),
+    ("POST", "/v1/queues/mails?op=take&wait_ms=1000"),
     ("GET", "/v1/quotas"),
     ("PUT", "/v1/quotas?prefix=a&bytes=1"),
     ("DELETE", "/v1/quotas?prefix=a"),
