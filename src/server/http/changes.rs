@@ -12,6 +12,10 @@ use super::params::{Params, bad_request};
 use super::report::Report;
 use super::usage_queries::{self, count, mark};
 
+/// An answer ends after this many bytes of keys. A key is sent as text and in base64, and the answer
+/// is charged to its client only once it is complete.
+const KEY_BYTES: usize = 256 << 10;
+
 pub(super) fn route() -> Resource {
     let known =
         &["key", "prefix", "since", "until", "by", "values", "previous_of", "limit", "skip"];
@@ -38,8 +42,13 @@ fn changes(
     if let Some(name) = query.author().filter(|_| skip.is_none()) {
         out.field("is_author_known", lister.knows_author(name));
     }
-    let listed =
-        out.list("changes", &page.changes, |out, (_, it)| out.object(|out| change(out, it)));
+    let mut key_bytes = 0;
+    let rows = page.changes.iter().map(|(_, it)| it).take_while(|it| {
+        let has_room = key_bytes < KEY_BYTES;
+        key_bytes += it.key.len();
+        has_room
+    });
+    let listed = out.list("changes", rows, |out, it| out.object(|out| change(out, it)));
     if let Some(next) = page.changes.get(listed).map(|(place, _)| *place).or(page.next) {
         out.field("next", next.to_string());
     }
