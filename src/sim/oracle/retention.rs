@@ -4,6 +4,7 @@
 use quorate_protocol::wire::client::Watch;
 use quorate_state::kv::Retention;
 
+use super::queue_items::unused_room;
 use super::{Change, Oracle};
 
 /// An entry may stop evicting after this many removals.
@@ -123,7 +124,8 @@ impl Oracle {
         late_ms: u64,
     ) -> Vec<(u64, u64)> {
         let (bytes, memory) = weigh(self.changes_from(revision).iter());
-        let free = limits.quota_bytes.saturating_sub(size);
+        // The room for the failures of items holds no data yet, so a removal may use it.
+        let free = limits.quota_bytes.saturating_sub(size.saturating_sub(unused_room(&self.data)));
         let without = |removal| {
             let exempt = self.exempt(removal, revision, limits.recent_ms + late_ms);
             (bytes - exempt.0.min(limits.removal_bytes), memory - exempt.1.min(free))
