@@ -1,4 +1,4 @@
-//! A simulated node as the host of a [`Connection`](quorate_core::connection::Connection).
+//! A simulated node as the host of a [`Connection`].
 //!
 //! Its memory is not counted. Instead some requests are drawn to be large, the node has room for
 //! them in half of its periods, and in some periods it has no room for any request. The seed also
