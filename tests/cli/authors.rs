@@ -210,6 +210,76 @@ async fn a_bad_producers_items_are_removed_whole_and_a_bad_workers_come_back() {
     );
 }
 
+/// Lets `bad` hand the next item of the queue `a` on to the queue `b`.
+async fn hand_on(bad: &Client) {
+    let item = bad.queue("a").take().await.unwrap();
+    assert!(item.acknowledge_with(Txn::new().enqueue("b", "next")).await.unwrap().succeeded);
+}
+
+/// The keys of all queues, with short numbers.
+fn items(company: &Company) -> String {
+    company.keys("queue/").replace("queue/", "").replace("000000000000000000", "")
+}
+
+#[tokio::test]
+async fn a_move_of_an_item_is_undone_whole_or_not_at_all() {
+    let mut company = Company::start(1, "");
+    let (good, bad) = (company.client("good").await, company.client("bad").await);
+    company.script("good queue put a one; good queue put a two; good queue put pay three");
+    hand_on(&bad).await;
+    hand_on(&bad).await;
+    good.queue("b").take().await.unwrap().acknowledge().await.unwrap();
+    bad.queue("pay").max_attempts(1).take().await.unwrap().fail("bug").await.unwrap();
+    company.script("root queue retry pay/dead 1");
+    let before = items(&company);
+
+    company.ok("root", "token create team --role writer --queue a --out DIR/team");
+    company.refused("team", "rollback --by bad --prefix queue/a --yes", 77, "covers all of them");
+    for one_end in ["queue/a", "queue/b"] {
+        let done = company.run("root", &format!("rollback --by bad --prefix {one_end} --yes"));
+        assert!(done.code == Some(1) && done.out.contains("in two places"), "{done:?}");
+        assert_eq!(items(&company), before);
+    }
+    let done = company.run("root", "rollback --by bad --yes");
+    let named = "two places: left alone\n  queue/a/0000000000000000001\n  queue/pay/00";
+    assert!(done.code == Some(1) && done.out.contains(named), "{done:?}");
+    assert_eq!(items(&company), before.replace("b/2=next ", "").replace("a=2 ", "a=2 a/2=two "));
+
+    good.queue("a").take().await.unwrap().acknowledge().await.unwrap();
+    let undo = done.err.lines().find_map(|line| line.strip_prefix("to undo this: quorate "));
+    assert_eq!(company.run("root", &format!("{} --yes", undo.unwrap())).code, Some(1));
+    assert_eq!(items(&company), before.replace("b/2=next ", ""));
+}
+
+#[test]
+fn no_rollback_changes_the_record_of_a_job() {
+    let company = Company::start(1, "");
+    company.script("good put k 1; bad lock nightly --once-per 1h -- true");
+    let record = company.ok("root", "get lock/nightly/0");
+    for (which, code) in [("--by bad", 1), ("--prefix lock/ --to 2 --force", 0)] {
+        let done = company.run("root", &format!("rollback {which} --yes"));
+        assert!(
+            done.code == Some(code) && done.out.contains("alone\n  lock/nightly/0"),
+            "{done:?}"
+        );
+        assert_eq!(company.ok("root", "get lock/nightly/0"), record);
+    }
+}
+
+#[test]
+fn a_tokens_change_of_a_time_to_live_that_stays_is_named_and_fails_the_rollback() {
+    let company = Company::start(1, "");
+    company.script(
+        "good put k/forever 1 --ttl 1h; good put k/longer 1 --ttl 1h; good put k/gone 1 --ttl 1h; \
+         bad put k/forever 1; bad touch k/longer --ttl 9h; bad del k/gone; bad put k/new 1",
+    );
+    let done = company.run("root", "rollback --by bad --yes");
+    let named = "time to live: left alone\n  k/forever\n  k/longer\n";
+    assert!(done.code == Some(1) && done.out.contains(named), "{done:?}");
+    wait_until("the event", || company.ok("root", "events").contains("with 3 keys in conflict"));
+    assert_eq!(company.run("root", "rollback --by bad --prefix k/gone --yes").code, Some(1));
+}
+
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn what_others_write_during_a_rollback_of_a_token_is_never_overwritten() {

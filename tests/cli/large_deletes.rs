@@ -77,6 +77,20 @@ fn a_delete_that_cannot_be_undone_says_so_first_and_needs_force() {
 }
 
 #[test]
+fn the_refusal_of_a_large_delete_directly_after_another_names_that_cause() {
+    let cluster = Cluster::start(quorate(), 1, "history_bytes = 100_000\n");
+    import(&cluster, 200, 2_000);
+    run(&cluster, "put other 1").success();
+    // The leader sets the history's limits soon after its start.
+    wait_until("the first delete", || run(&cluster, "del --prefix app/0000 --yes").code == Some(0));
+    let refused = run(&cluster, "del --prefix app/0001 --yes");
+    let is_named = refused.err.contains("the delete directly before it");
+    assert!(refused.code == Some(2) && is_named, "{refused:?}");
+    run(&cluster, "put other 2").success();
+    assert_eq!(run(&cluster, "del --prefix app/0001 --yes").success(), "100\n");
+}
+
+#[test]
 fn without_a_history_a_script_is_warned_and_goes_on() {
     let cluster = Cluster::start(quorate(), 1, "history_bytes = 0\n");
     import(&cluster, 100, 1);

@@ -78,7 +78,8 @@ impl HistoryCommand<'_> {
         let listing = nodes.begin(ChangeQuery { since, until, ..self.query.clone() })?;
         let first = &listing.page;
         if let Some(name) = args.by.as_ref().filter(|_| !first.is_author_known) {
-            return Err(unknown_author(name, &first.beginning()));
+            let searched = format!("{}; --from ARCHIVE reads earlier ones", first.beginning());
+            return Err(unknown_author(name, &searched));
         }
         self.printer.is_complete =
             !warn_if_limited(common, &json!({"is_limited": first.is_limited}));

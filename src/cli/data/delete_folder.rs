@@ -20,6 +20,10 @@ const LARGE: u64 = 100;
 /// How much longer than `--timeout-ms` the delete may take for each key.
 const MICROS_PER_KEY: u64 = 50;
 
+/// The history must also keep the revision before a delete, to which a rollback goes back.
+const AFTER_DELETE: &str = "The keys of the delete directly before it count too, so this one may \
+                            fit after any other write";
+
 /// The answer to `GET /v1/folder`.
 #[derive(Deserialize)]
 struct Count {
@@ -49,7 +53,10 @@ pub(crate) fn delete_folder(common: &Common, args: &DelArgs, prefix: &str) -> Re
         false => format!("/v1/folder?prefix={}", percent(&prefix)),
     };
     let mut nodes = HttpNodes::new(common)?;
-    let count: Count = nodes.retry(&query)?;
+    let mut count: Count = nodes.retry(&query)?;
+    if count.needs_force && is_delete_of_several(&mut nodes, count.revision) {
+        count.no_undo = count.no_undo.map(|why| format!("{why}. {AFTER_DELETE}"));
+    }
     if args.yes {
         check_unasked(common, args, &count)?;
     } else {
@@ -65,6 +72,13 @@ pub(crate) fn delete_folder(common: &Common, args: &DelArgs, prefix: &str) -> Re
         None => format!("to undo it in any case: {}", undo_command(&prefix, count.revision)),
     })?;
     report(common, &prefix, &deleted)
+}
+
+/// Whether a revision has deleted several keys. It only adds to a message, so a failure means no.
+fn is_delete_of_several(nodes: &mut HttpNodes, revision: u64) -> bool {
+    let query = format!("/v1/changes?prefix=&since={revision}&until={revision}&limit=2");
+    let page = nodes.try_each::<Value>(&query);
+    page.is_ok_and(|page| (0..2).all(|index| page["changes"][index]["kind"] == "delete"))
 }
 
 fn question(prefix: &[u8], Count { keys, no_undo, .. }: &Count) -> String {

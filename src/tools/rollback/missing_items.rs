@@ -51,7 +51,7 @@ fn displaced(change: Change, force: bool) -> Change {
         _ => change.key,
     };
     let action = if force { Action::Restore } else { Action::KeepDisplaced };
-    Change { key, action, earlier: change.earlier, now: None, seen: 0 }
+    Change { key, action, earlier: change.earlier, now: None, seen: 0, tie: None }
 }
 
 /// The queue and the number of an item's key.

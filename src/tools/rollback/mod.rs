@@ -221,7 +221,7 @@ impl<'a> Rollback<'a> {
             let client =
                 self.builder.clone().sessionless(true).deadline(patience).connect().await?;
             let planner = Planner::new(self.options, &client, Writer::new(plan, &folder, &head)?);
-            by_author::plan::make(writes, &client, planner).await
+            by_author::plan::make(writes, &client, planner, &self.limits).await
         })?;
         if let Some(first) = in_part.first() {
             self.frontend.warn(&format!(

@@ -51,6 +51,10 @@ pub enum Action {
     KeepWorked,
     /// An item that a rollback has brought back, and that has left its key: not undone.
     KeepMoved,
+    /// An item of a move that cannot be undone as a whole: left alone.
+    KeepTied,
+    /// The token has changed only its time to live, and its earlier lease has ended: left alone.
+    KeepLifetime,
     /// Not written and not shown. The other keys of its item are written only if it is unchanged.
     Guard,
 }
@@ -69,9 +73,10 @@ impl Action {
     /// Whether a report names all such keys, and not only the first few.
     pub fn is_always_named(self) -> bool {
         matches!(self, Self::KeepChanged | Self::KeepOvertaken | Self::KeepWorked | Self::KeepMoved)
+            || matches!(self, Self::KeepTied | Self::KeepLifetime)
     }
 
-    /// Whether the key is left alone because somebody else has written it.
+    /// Whether the key is left alone although the user would want it set back.
     pub fn is_conflict(self) -> bool {
         self.is_always_named()
             || matches!(self, Self::KeepRewritten | Self::KeepTaken | Self::KeepDisplaced)
@@ -93,6 +98,12 @@ impl Action {
                 "moved",
                 "of items that were renumbered, delayed or finished since: see `quorate queue show`",
             ),
+            Self::KeepTied => {
+                ("tied", "of moved items that could end up in two places: left alone")
+            }
+            Self::KeepLifetime => {
+                ("lifetime", "with a changed or removed time to live: left alone")
+            }
             Self::Guard => ("guard", "only compared"),
             Self::KeepRewritten => {
                 ("rewritten", "deleted and written again: left alone without --force")
@@ -142,13 +153,18 @@ pub struct Change {
     pub(super) now: Option<Version>,
     /// The key's `mod_revision` when it was compared; 0 if it did not exist.
     pub(super) seen: u64,
+    /// The keys of a moved item, at all its places, have the same number here. They follow each other
+    /// in the plan, and are written only together. Stored plans need the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) tie: Option<u64>,
 }
 
 impl Change {
     /// A change that restores an earlier entry. It has not been compared with the current one yet.
     pub(super) fn back_to(entry: KeyValue) -> Self {
         let key = entry.key.clone();
-        Self { key, action: Action::Restore, earlier: Some(Version::of(entry)), now: None, seen: 0 }
+        let earlier = Some(Version::of(entry));
+        Self { key, action: Action::Restore, earlier, now: None, seen: 0, tie: None }
     }
 
     /// The lease that its write needs; 0 for none.
@@ -156,11 +172,13 @@ impl Change {
         self.earlier.as_ref().map_or(0, |earlier| earlier.lease)
     }
 
-    /// Whether the key is a place in a lock or an election, or was one.
+    /// Whether the key is a place in a lock or an election, or was one. The record of a job that runs
+    /// once in a period counts too: with an earlier one, the job would run again.
     pub(super) fn is_of_lock(&self) -> bool {
         let is_place =
             |it: &Version| WaitQueueKind::of(&self.key, LeaseId::new(it.lease)).is_some();
-        self.earlier.iter().chain(&self.now).any(is_place)
+        let is_record = self.key.strip_prefix(b"lock/").is_some_and(|it| it.ends_with(b"/0"));
+        is_record || self.earlier.iter().chain(&self.now).any(is_place)
     }
 
     /// Whether it writes a key that did not exist when it was compared.
@@ -220,7 +238,8 @@ impl<'a> Planner<'a> {
     async fn created(&mut self, entry: KeyValue) -> Result<(), Error> {
         let (key, seen) = (entry.key.clone(), entry.mod_revision);
         let now = Some(Version::of(entry));
-        self.roll_back(Change { key, action: Action::Remove, earlier: None, now, seen }).await
+        self.roll_back(Change { key, action: Action::Remove, earlier: None, now, seen, tie: None })
+            .await
     }
 
     async fn roll_back(&mut self, change: Change) -> Result<(), Error> {
@@ -272,20 +291,36 @@ impl<'a> Planner<'a> {
             Ok::<_, Error>((done, found))
         };
         let mut all = stream::iter(written).map(&compare).buffered(READS_IN_FLIGHT);
+        let mut tied: Vec<Change> = Vec::new();
         while let Some(next) = all.next().await {
             let (done, (now, seen)) = next?;
+            if done.tie.is_none() || tied.last().is_some_and(|last| last.tie != done.tie) {
+                self.add_together(std::mem::take(&mut tied)).await?;
+            }
             // Under another key, the item may still be in its queue.
             if done.brings_back() && now.is_none() && has_value(&done.key) {
-                self.add_unwritten(Action::KeepMoved, done)?;
+                tied.push(Change { action: Action::KeepMoved, ..done });
                 continue;
             }
             let is_ours = is_same(done.earlier.as_ref(), now.as_ref());
             let change = Change { earlier: done.now, now, seen, ..done };
             let action =
                 if is_ours || self.options.force { change.write() } else { Action::KeepRewritten };
+            tied.push(Change { action, ..change });
+        }
+        self.add_together(tied).await?;
+        self.plan.finish()
+    }
+
+    /// Adds keys of which none is written if one is left alone.
+    async fn add_together(&mut self, changes: Vec<Change>) -> Result<(), Error> {
+        let is_left = changes.iter().any(|it| !it.action.writes());
+        for change in changes {
+            let action =
+                if is_left && change.action.writes() { Action::KeepTied } else { change.action };
             self.add(Change { action, ..change }).await?;
         }
-        self.plan.finish()
+        Ok(())
     }
 
     /// Adds a key, unless it is as it was.

@@ -148,8 +148,14 @@ mod tests {
         let source = "revision 7".to_owned();
         let head = Head { store: (1, 2), wanted: Wanted::default(), source, listed_until: None };
         let earlier = Some(Version { value: "value".into(), lease: 3, created: 4 });
-        let change =
-            Change { key: "k".into(), action: Action::Restore, earlier, now: None, seen: 0 };
+        let change = Change {
+            key: "k".into(),
+            action: Action::Restore,
+            earlier,
+            now: None,
+            seen: 0,
+            tie: None,
+        };
         let mut writer = Writer::new(&file, "plan", &head).unwrap();
         writer.add(&change).unwrap();
         writer.finish().unwrap();

@@ -1,5 +1,5 @@
 //! Writes the changes of a plan in transactions. Each key is written only if it is unchanged, and the
-//! keys of a queue's item only together.
+//! keys of a queue's item only together, also if it was moved.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -21,7 +21,7 @@ const BATCH_BYTES: u64 = 1 << 20;
 /// The size of a comparison and a write, apart from their key and value.
 const OVERHEAD_BYTES: usize = 160;
 
-/// One key, or the keys of one item.
+/// One key, the keys of one item, or those of one move.
 type Unit = Vec<Change>;
 
 /// Groups the changes that need a write into transactions. Fails if the cluster would refuse a key.
@@ -51,6 +51,13 @@ fn sent_bytes(change: &Change) -> u64 {
     (2 * change.key.len() + length(change.earlier.as_ref()) + OVERHEAD_BYTES) as u64
 }
 
+/// Whether one transaction can write all these keys.
+pub(super) fn fit<'a>(changes: impl Iterator<Item = &'a Change>, limits: &Limits) -> bool {
+    let (keys, bytes) =
+        changes.fold((0, 0), |(keys, bytes), it| (keys + 1, bytes + sent_bytes(it)));
+    keys <= limits.txn_ops && bytes <= limits.request_bytes
+}
+
 /// An item is split only if no request can hold it.
 fn next_unit(
     changes: &mut Peekable<impl Iterator<Item = Result<Change, Error>>>,
@@ -58,9 +65,9 @@ fn next_unit(
 ) -> Result<Unit, Error> {
     let mut unit = Unit::new();
     let belongs = |unit: &Unit, next: &Change| {
-        place_of(&next.key).is_some_and(|place| place_of(&unit[0].key) == Some(place))
-            && (unit.len() as u64) < limits.txn_ops
-            && unit.iter().chain([next]).map(sent_bytes).sum::<u64>() <= limits.request_bytes
+        let is_same_item = place_of(&next.key).is_some_and(|it| place_of(&unit[0].key) == Some(it));
+        let is_same_move = next.tie.is_some() && next.tie == unit[0].tie;
+        (is_same_item || is_same_move) && fit(unit.iter().chain([next]), limits)
     };
     while let Some(change) =
         changes.next_if(|it| unit.is_empty() || it.as_ref().is_ok_and(|it| belongs(&unit, it)))
@@ -212,5 +219,22 @@ fn guarded(txn: Txn, Change { key, action, earlier, seen, .. }: &Change) -> Txn 
         Some(Version { value, lease: 0, .. }) => txn.put(key.clone(), value.clone()),
         Some(Version { value, lease, .. }) => txn.put_on(*lease, key.clone(), value.clone()),
         None => txn.delete(key.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_items_of_a_move_are_one_unit() {
+        let change = |(queue, tie): (&str, Option<u64>)| {
+            let key = format!("queue/{queue}/0000000000000000001").into();
+            Ok(Change { key, action: Action::Remove, earlier: None, now: None, seen: 1, tie })
+        };
+        let plan = [("a", Some(7)), ("b", Some(7)), ("c", Some(8)), ("d", None), ("e", None)];
+        let all = batches(plan.into_iter().map(change), Limits::default());
+        let sizes: Vec<usize> = all.flat_map(Result::unwrap).map(|unit| unit.len()).collect();
+        assert_eq!(sizes, [2, 1, 1, 1]);
     }
 }

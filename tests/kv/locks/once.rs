@@ -1,5 +1,8 @@
 //! `quorate lock --once-per` runs a job once in a period, whichever machines start it or die.
 
+use std::net::TcpListener;
+use std::time::UNIX_EPOCH;
+
 use quorate_harness::{exit_code, wait_until};
 use serde_json::Value;
 
@@ -87,6 +90,25 @@ fn a_job_runs_again_only_in_the_next_period_or_by_force() {
     // The record is not a place in the line.
     assert_eq!(output(&cluster, &["lock", "job", "--list"]), "");
     output(&cluster, &["lock", "job", "--wait", "0", "--", "true"]);
+}
+
+#[test]
+fn the_period_counts_from_the_start_although_the_cluster_answers_late() {
+    let cluster = cluster(1);
+    let witness = TcpListener::bind("127.0.0.1:0").unwrap();
+    witness.set_nonblocking(true).unwrap();
+    let endpoints = format!("{},{}", witness.local_addr().unwrap(), cluster.endpoint(1));
+    cluster.pause(1);
+    let mut process = Running::start(&mut job(&cluster, "ann", &["--endpoints", &endpoints], ""));
+    wait_until("the command's first connection", || witness.accept().is_ok());
+    drop(witness);
+    std::thread::sleep(Duration::from_millis(100));
+    let resumed_ms = UNIX_EPOCH.elapsed().unwrap().as_millis();
+    cluster.resume(1);
+    assert_eq!(exit_code(&mut process), Some(0));
+    let record: Value = serde_json::from_str(&output(&cluster, &["get", "lock/job/0"])).unwrap();
+    let started_ms = record["schedule"]["started_ms"].as_u64().unwrap();
+    assert!(u128::from(started_ms) < resumed_ms, "{record} {resumed_ms}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, Contender, Held, Lock};
+use quorate_client::{Client, Contender, Held, Lock, lease_clock};
 use quorate_tools::text::{escape, shell_word};
 use serde_json::{Map, Value};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -27,6 +27,7 @@ const LEAVING: Duration = Duration::from_secs(3);
 /// The job's exit code, or 75 if the lock was not acquired in time or was lost.
 pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
     let Some(name) = &args.name else { return list_all::list(common) };
+    let started = lease_clock();
     let mut endings = StopSignals::listen();
     let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
     let mut lock = client.lock(name).slots(args.slots);
@@ -43,7 +44,8 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
         return unless_ended(&mut endings, once::print_last_run(common, &client, &lock, name))
             .await;
     }
-    let once = wait(&client, &mut endings, Once::start(common, &client, name, args)).await?;
+    let once =
+        wait(&client, &mut endings, Once::start(common, &client, name, args, started)).await?;
     let ask = async {
         if let Some(once) = &once
             && once.is_done().await?

@@ -25,7 +25,6 @@ impl RollbackCommand<'_> {
     pub(super) fn plan_by(&self, name: &str, wanted: Wanted, plan: &File) -> Result<(), Failed> {
         let mut archive = self.archive()?;
         let author = self.author(name, archive.as_ref())?;
-        let prefixes = wanted.covering();
         let mut writes = self.rollback.collect(author.clone(), wanted)?;
         // The changes after the period matter too: they show who has written last.
         let previous_of = Some(name.to_owned());
@@ -39,14 +38,12 @@ impl RollbackCommand<'_> {
         }
         let mut nodes = NodeChanges::new(self.common, self.patience())?;
         let mut beginning = String::new();
-        for prefix in prefixes {
-            let keys = KeyRange::Prefix(prefix);
+        for prefix in writes.prefixes() {
+            let keys = KeyRange::Prefix(prefix.clone());
             let listing = nodes.begin(ChangeQuery { keys, ..query.clone() })?;
             let first = &listing.page;
             if first.is_limited {
-                let text = "your token may not read all of these keys, so it cannot see all writes: \
-                            name its own keys with --prefix. Nothing was written";
-                return Err(Failed::new(exit::NOT_PERMITTED, "permission_denied", text));
+                return Err(not_all_readable(&prefix));
             }
             if author.since > first.revision + 1 {
                 let text =
@@ -153,4 +150,17 @@ impl RollbackCommand<'_> {
         }
         Ok(deleted)
     }
+}
+
+fn not_all_readable(prefix: &[u8]) -> Failed {
+    let advice = match prefix {
+        b"queue/" => "items move between queues, so use a token that covers all of them",
+        _ => "name its own keys with --prefix",
+    };
+    let text = format!(
+        "your token may not read all keys that begin with \"{}\", so it cannot see all writes: \
+         {advice}. Nothing was written",
+        escape(prefix)
+    );
+    Failed::new(exit::NOT_PERMITTED, "permission_denied", text)
 }

@@ -28,7 +28,7 @@ struct RollbackCommand<'a> {
 /// Runs `quorate rollback`.
 ///
 /// # Errors
-/// If a request fails. Exit code 1 if the user declines, or keys that somebody else wrote were left.
+/// If a request fails. Exit code 1 if the user declines, or keys in conflict were left alone.
 pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
     let keys =
         |all: &[String]| all.iter().map(|it| key(it, &args.escapes)).collect::<Result<_, _>>();
@@ -101,8 +101,8 @@ impl RollbackCommand<'_> {
         summary.print(|_| !common.json())?;
         match self.rollback.count_transactions(plan, name)? {
             0 => {
-                let changes = self.rollback.read(plan, name)?.1;
-                return report::result(common, changes, &Written::default(), None).map(|()| false);
+                let plan = self.rollback.read(plan, name)?;
+                return report::result(common, plan, &Written::default(), None).map(|()| false);
             }
             count @ 2.. if !common.json() => say(format_args!(
                 "this takes {count} transactions, so readers may see it half done. If it is \
@@ -132,13 +132,14 @@ impl RollbackCommand<'_> {
             message: format!("{}. The rollback is not complete: {again}", it.message),
             ..it
         })?;
-        let left = counted(written.left.len());
+        let summary = PlanReport::of(self.rollback.read(plan, &name)?.1, &written, 0)?;
+        let left = counted(summary.conflicts(&head));
         self.record(
             &head,
             &format!("has ended at revision {}, with {left} in conflict", written.revision),
         );
         let saved = self.rollback.folder.finish(path, written.revision);
-        report::result(self.common, self.rollback.read(plan, &name)?.1, &written, Some(&saved))
+        report::result(self.common, self.rollback.read(plan, &name)?, &written, Some(&saved))
     }
 
     /// Puts a step in the cluster's timeline. The rollback does not depend on that.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_tools::rollback::{Action, Reader, Written};
+use quorate_tools::rollback::{Action, Head, Reader, Written};
 use quorate_tools::text::escape;
 use serde_json::{Map, Value, json};
 
@@ -40,6 +40,13 @@ impl PlanReport {
 
     pub(super) fn count(&self, is_counted: impl Fn(Action) -> bool) -> usize {
         self.0.iter().filter(|(action, _)| is_counted(**action)).map(|(_, (count, _))| count).sum()
+    }
+
+    /// The number of keys that make the command fail. A rollback of one token's writes has failed
+    /// if any of them stays, for whatever reason.
+    pub(super) fn conflicts(&self, head: &Head) -> usize {
+        let is_by_author = head.listed_until.is_some();
+        self.count(|action| action.is_conflict() || (is_by_author && !action.writes()))
     }
 
     pub(super) fn print(&self, is_shown: impl Fn(Action) -> bool) -> Result<(), Failed> {
@@ -80,10 +87,10 @@ pub(super) fn dry_run(common: &Common, plan: Reader<'_>) -> Result<(), Failed> {
     if summary.count(Action::writes) == 0 { print_line("nothing to write") } else { Ok(()) }
 }
 
-/// Prints the result. It fails if keys that somebody else has written were left alone.
+/// Prints the result. It fails if there are [conflicts](PlanReport::conflicts).
 pub(super) fn result(
     common: &Common,
-    plan: Reader<'_>,
+    (head, plan): (Head, Reader<'_>),
     written: &Written,
     saved: Option<&Path>,
 ) -> Result<(), Failed> {
@@ -105,15 +112,11 @@ pub(super) fn result(
             say(format_args!("to undo this: quorate rollback --undo {}", saved.display()));
         }
     }
-    match summary.count(Action::is_conflict) {
+    match summary.conflicts(&head) {
         0 => Ok(()),
         left => {
-            let why = "because another client or an earlier rollback wrote there";
-            Err(Failed::new(
-                exit::NO,
-                "condition_false",
-                format!("left {} alone, {why}", counted(left)),
-            ))
+            let text = format!("left {} alone, for the reasons in the list", counted(left));
+            Err(Failed::new(exit::NO, "condition_false", text))
         }
     }
 }

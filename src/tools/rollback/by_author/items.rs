@@ -10,6 +10,7 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::{QueueKey, QueuePart};
 use quorate_state::kv::PastChange;
 
+use super::moves::End;
 use super::saved_values::Saved;
 use super::{KeyUndo, Undo, Verdict, mod_revision_after};
 
@@ -51,6 +52,25 @@ fn is_routine(step: &[ItemChange]) -> bool {
     arrives == leaves && (!is_rewritten || step.iter().any(|it| it.part == QueuePart::Claim))
 }
 
+fn steps(changes: &[ItemChange]) -> impl Iterator<Item = &[ItemChange]> {
+    changes.chunk_by(|one, next| one.revision == next.revision)
+}
+
+/// The revision of a step in which the author has put or removed the item, and which of the two.
+fn end_of(step: &[ItemChange]) -> Option<(u64, End)> {
+    let values = || step.iter().filter(|it| it.is_own && has_value(it.part));
+    match (values().any(|it| it.is_new), values().any(|it| it.after == 0)) {
+        (true, false) => Some((step[0].revision, End::Arrives)),
+        (false, true) => Some((step[0].revision, End::Leaves)),
+        _ => None,
+    }
+}
+
+/// Each time that the author has put or removed an item.
+pub(super) fn ends(changes: &[ItemChange]) -> impl Iterator<Item = (u64, End)> {
+    steps(changes).filter_map(end_of)
+}
+
 /// The steps of an item from one of the author's on, until another removes or replaces it.
 #[derive(Default)]
 struct Run {
@@ -62,6 +82,8 @@ struct Run {
     last: BTreeMap<Bytes, u64>,
     /// Whether the author has done more than routine.
     is_changed: bool,
+    /// The revisions in which the author has put or removed the item.
+    ends: Vec<u64>,
     is_overtaken: bool,
     /// Whether another has claimed the item.
     was_taken: bool,
@@ -78,6 +100,7 @@ impl Run {
             return;
         }
         self.is_changed |= !is_routine(step);
+        self.ends.extend(end_of(step).map(|(revision, _)| revision));
         let knows_value = self.had_item.is_some();
         for change in step.iter().filter(|it| !(knows_value && has_value(it.part))) {
             self.earlier.entry(key(change)).or_insert(change.previous);
@@ -93,7 +116,7 @@ pub(super) fn undo(key: &Bytes, changes: &[ItemChange]) -> Option<Undo> {
     let item = QueueKey::parse(key)?;
     let key_of = |part| QueueKey { part, ..item }.to_bytes();
     let mut run = Run::default();
-    for step in changes.chunk_by(|one, next| one.revision == next.revision) {
+    for step in steps(changes) {
         if step[0].is_own && run.is_overtaken {
             run = Run::default();
         }
@@ -125,5 +148,7 @@ pub(super) fn undo(key: &Bytes, changes: &[ItemChange]) -> Option<Undo> {
     });
     let earlier = |key: &Bytes| run.earlier.get(key).copied().flatten();
     let keys = keys.map(|(key, last)| KeyUndo { earlier: earlier(&key), key, last }).collect();
-    Some(Undo { keys, verdict, undone: Vec::new(), kept: Vec::new() })
+    let (undone, kept) =
+        if verdict == Verdict::Own { (run.ends, Vec::new()) } else { (Vec::new(), run.ends) };
+    Some(Undo { keys, verdict, undone, kept })
 }

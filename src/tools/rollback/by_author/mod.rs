@@ -10,7 +10,8 @@
 //! | author, other, author | goes back to what the other wrote |
 //! | author, the end of its lease | goes back too, because nobody has written it |
 //!
-//! The keys of a queue's item are judged together, in `items.rs`.
+//! The keys of a queue's item are judged together, in `items.rs`, and so are the items of a move, in
+//! `moves.rs`.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,16 +22,21 @@ use quorate_protocol::wire::client::{QueueKey, QueuePart};
 use quorate_state::kv::PastChange;
 
 use self::items::{ItemChange, has_value};
+use self::moves::{Group, Moves};
 use self::saved_values::{Saved, SavedValues};
 use super::selection::Wanted;
 use crate::text::escape;
 use crate::{Cause, Error};
 
 mod items;
+mod moves;
 pub(super) mod plan;
 mod saved_values;
 #[cfg(test)]
 mod tests;
+
+/// The prefix of all queues.
+const QUEUES: &[u8] = b"queue/";
 
 /// The writes to undo.
 #[derive(Clone, Debug)]
@@ -131,6 +137,17 @@ impl AuthorWrites {
         Self { author, wanted, values, keys: BTreeMap::new(), items: BTreeMap::new() }
     }
 
+    /// The prefixes whose changes are needed. If they have one queue, they have all, because an item
+    /// may have been moved to any other.
+    pub fn prefixes(&self) -> Vec<Bytes> {
+        let widened = |prefix: Bytes| {
+            if prefix.starts_with(QUEUES) { Bytes::from_static(QUEUES) } else { prefix }
+        };
+        let mut all: Vec<Bytes> = self.wanted.covering().into_iter().map(widened).collect();
+        all.dedup();
+        all
+    }
+
     /// Takes a change of the period or a later one. Each key's changes must come in order, and the
     /// author's must have their previous entries.
     ///
@@ -176,6 +193,13 @@ impl AuthorWrites {
         // A pattern that selects an item selects all its keys.
         let item = QueueKey { part: QueuePart::Item, ..key }.to_bytes();
         if !self.wanted.has(&item) {
+            // It is not undone, but may be the other end of a move.
+            if matches!(origin, Ok(Origin::Author)) && has_value(key.part) {
+                self.items
+                    .entry(item)
+                    .or_default()
+                    .push(ItemChange::of(change, key.part, true, None));
+            }
             return Ok(());
         }
         let is_own = origin? == Origin::Author;
@@ -188,10 +212,13 @@ impl AuthorWrites {
     }
 
     /// All that is to be undone, and the values for it.
-    fn finish(self) -> (impl Iterator<Item = Undo>, SavedValues) {
-        let keys = self.keys.into_iter().filter_map(|(key, writes)| writes.into_undo(key));
-        let items = self.items.into_iter().filter_map(|(key, it)| items::undo(&key, &it));
-        (keys.chain(items), self.values)
+    fn finish(self) -> (impl Iterator<Item = Group>, SavedValues) {
+        let Self { wanted, values, keys, items, .. } = self;
+        let keys = keys.into_iter().filter_map(|(key, writes)| writes.into_undo(key));
+        let moves = Moves::of(items.values().flat_map(|it| items::ends(it)));
+        let items = items.into_iter().filter(|(key, _)| wanted.has(key));
+        let items = items.filter_map(|(key, it)| items::undo(&key, &it)).collect();
+        (keys.map(Group::of).chain(moves.group(items)), values)
     }
 }
 

@@ -42,7 +42,7 @@ fn judged(script: &str, until: u64) -> Result<Vec<String>, Error> {
         let keys: Vec<String> = undo.keys.iter().map(in_words).collect();
         format!("{:?} {}", undo.verdict, keys.join(" ")).replace(ITEM, "#")
     };
-    Ok(all.map(line).collect())
+    Ok(all.flat_map(|group| group.undos).map(line).collect())
 }
 
 fn assert_judged(cases: &[(&str, &str)]) {

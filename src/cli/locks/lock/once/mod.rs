@@ -43,18 +43,21 @@ pub(super) struct Once<'a> {
 }
 
 impl<'a> Once<'a> {
-    /// Reads the leader's clock. `None` without `--once-per`.
+    /// Reads the leader's clock, for a command that has `started` then on [`lease_clock`]. `None`
+    /// without `--once-per`.
     pub(super) async fn start(
         common: &'a Common,
         client: &'a Client,
         name: &'a str,
         args: &LockArgs,
+        started: Duration,
     ) -> Result<Option<Self>, Failed> {
         let Some(period_ms) = args.once_per else { return Ok(None) };
         let mut nodes = HttpNodes::new(common)?;
         let asking = tokio::task::spawn_blocking(move || nodes.retry::<ClusterTime>("/v1/time"));
-        let started_ms = asking.await.expect("a panic ends the process")?.leader_ms;
-        let started = lease_clock();
+        let leader_ms = asking.await.expect("a panic ends the process")?.leader_ms;
+        // An election may have delayed the answer, and must not make the start a late one.
+        let started_ms = leader_ms.saturating_sub(elapsed_ms(started));
         let this_process = || format!("{}, process {}", host_name(), std::process::id());
         let holder = args.holder.clone().unwrap_or_else(this_process);
         let is_forced = args.force;
@@ -90,8 +93,7 @@ impl<'a> Once<'a> {
     }
 
     fn now_ms(&self) -> u64 {
-        let elapsed_ms = (lease_clock() - self.started).as_millis();
-        self.started_ms.saturating_add(u64::try_from(elapsed_ms).unwrap_or(u64::MAX))
+        self.started_ms.saturating_add(elapsed_ms(self.started))
     }
 
     /// The job's record, and the revision of its key. `--force` drops a record that is of no use.
@@ -194,6 +196,10 @@ impl<'a> Once<'a> {
         let last_run = Run { end: Some(End { duration_ms, exit_code }), ..begun.last_run };
         unchanged.put(&key, Record { last_run, schedule }.to_json())
     }
+}
+
+fn elapsed_ms(since: Duration) -> u64 {
+    u64::try_from((lease_clock() - since).as_millis()).unwrap_or(u64::MAX)
 }
 
 /// A warning if this run never ended. Its own machine may be unable to report that.
