@@ -49,9 +49,9 @@ async def test_a_bug_while_dialing_invites_no_retry(unused_address, monkeypatch)
 
 
 async def test_a_call_that_close_ends_invites_no_retry():
-    async with manual_node("get", "increment") as node, quorate.connect(node.address) as db:
-        waiting = [asyncio.create_task(call) for call in (db.get("a"), db.queue("a").put(""))]
-        await until(lambda: node.all("increment"))
+    async with manual_node("get", "queue_take") as node, quorate.connect(node.address) as db:
+        waiting = [asyncio.create_task(call) for call in (db.get("a"), db.queue("a").try_take())]
+        await until(lambda: node.all("queue_take"))
         await db.close()
         assert [error.code for error in await asyncio.gather(*waiting, return_exceptions=True)] == [
             "closed",
