@@ -456,8 +456,11 @@ async fn appends_to_long_values_need_little_memory_at_a_follower_whose_disk_has_
     begin_to_keep_values_in_files(&cluster, &client).await;
     let first = client.put("journal", vec![b'-'; 900_000]).await.unwrap().revision;
     cluster.settled().await;
-    small.fill(2 * MIB);
-    let has_measured = async || cluster.status(1).await.filter(|it| it.free_bytes <= 2 * MIB);
+    let has_measured = async || {
+        // The node may still be deleting the files of earlier values.
+        small.fill(2 * MIB);
+        cluster.status(1).await.filter(|it| it.free_bytes <= 2 * MIB)
+    };
     wait_for("a measurement", TIMEOUT, has_measured).await;
 
     let before = cluster.try_heap(1, true).map(|_| cluster.heap(1)).unwrap();
