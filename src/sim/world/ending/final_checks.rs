@@ -29,7 +29,9 @@ impl World {
             }
         }
         self.check_pasts(core);
-        self.check_logs(core);
+        if let Some(text) = self.overlong_log(core) {
+            self.cluster.observer.violated("L3", text);
+        }
         self.cluster.observer.tally.committed =
             self.cluster.observer.known().committed.last().index.0;
         self.cluster.observer.end(core);
@@ -59,13 +61,13 @@ impl World {
         }
     }
 
-    /// Checks that logs stay bounded. Each holds roughly the entries since the second-to-last
+    /// Describes a log that is too long. Each holds roughly the entries since the second-to-last
     /// checkpoint, plus the trailing entries. After a slow checkpoint, the next checkpoint may wait
     /// for five times the usual number of entries. All nodes also keep entries that a member lacks,
     /// for example after it lost its disk. A removed node keeps what it had, because it gets no
     /// further updates.
-    fn check_logs(&mut self, core: &[NodeId]) {
-        let upkeep = self.cluster.plan.upkeep.clone();
+    pub(super) fn overlong_log(&self, core: &[NodeId]) -> Option<String> {
+        let upkeep = &self.cluster.plan.upkeep;
         let statuses = core.iter().filter_map(|id| self.cluster.machine(*id).status());
         let somebody_lags = statuses.into_iter().any(|status| {
             let has_all = |follower: &Follower| {
@@ -76,15 +78,12 @@ impl World {
         let lightest = Entry::OVERHEAD as u64;
         let for_it = if somebody_lags { upkeep.catch_up_bytes as u64 / lightest } else { 0 };
         let members = self.common_leader(core).map_or_else(Vec::new, |(_, members)| members);
-        for id in &members {
-            let Some(status) = self.cluster.machine(*id).status() else { continue };
+        members.iter().find_map(|id| {
+            let status = self.cluster.machine(*id).status()?;
             let kept = status.last_index.0 + 1 - status.first_index.0;
             let most = 6 * upkeep.snapshot_entries + upkeep.trailing_entries + 300 + for_it;
-            if kept > most {
-                let text = format!("node {id} keeps {kept} entries; {most} would do");
-                self.cluster.observer.violated("L3", text);
-            }
-        }
+            (kept > most).then(|| format!("node {id} keeps {kept} entries; {most} would do"))
+        })
     }
 
     fn check_history(&mut self) {

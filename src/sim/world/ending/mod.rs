@@ -61,9 +61,14 @@ impl World {
         self.tell_the_number();
         self.cluster.silent = true;
         self.settle(&core);
-        // Give late requests time to be answered.
+        // Give late requests time to be answered. Followers trim their logs only once a heartbeat
+        // has told them that no member lags any more.
         let end = self.cluster.now + self.time_limit();
-        self.until(end, |world| world.nobody_waits(&core) && world.is_still(&core));
+        self.until(end, |world| {
+            world.nobody_waits(&core)
+                && world.is_still(&core)
+                && world.overlong_log(&core).is_none()
+        });
         self.report_waiters(&core);
         self.finish(&core);
         if !self.cluster.plan.made_anew {
