@@ -46,7 +46,7 @@ pub(crate) fn refusal(
     let mut origins = headers.get_all(ORIGIN).map(|origin| origin.to_str().unwrap_or("?"));
     let strange = origins.find(|origin| {
         !origin_allowed(origin, &host, &web.allowed_origins)
-            && !clients().iter().any(|address| is_at(origin, address))
+            && !clients().iter().any(|address| is_member_at(origin, address))
     });
     strange
         .map(|origin| format!("Origin \"{origin}\" is not allowed: add it to http.allowed_origins"))
@@ -107,6 +107,16 @@ fn is_at(origin: &str, authority: &str) -> bool {
     };
     let short = authority.strip_suffix(default_port).unwrap_or(authority);
     of_page.eq_ignore_ascii_case(authority) || of_page.eq_ignore_ascii_case(short)
+}
+
+/// Whether the origin is that of the member with this client address. A member on loopback has all
+/// names of its machine. One at another address has not: the browser's `localhost` may be elsewhere.
+fn is_member_at(origin: &str, address: &str) -> bool {
+    const THIS_MACHINE: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
+    let (name, port) = address.split_at(without_port(address).len());
+    is_at(origin, address)
+        || (THIS_MACHINE.contains(&name)
+            && THIS_MACHINE.iter().any(|alias| is_at(origin, &format!("{alias}{port}"))))
 }
 
 fn origin_allowed(origin: &str, host: &str, allowed: &[String]) -> bool {
@@ -175,6 +185,18 @@ mod tests {
         assert!(!check("n2.db.internal:7101", Some("http://n3.db.internal:7101")));
         assert!(check("10.0.0.5:7101", Some("http://n2.db.internal:7101")), "a member's page");
         assert!(!check("10.0.0.5:7101", Some("http://n2.db.internal:8080")));
+    }
+
+    #[test]
+    fn only_a_member_on_loopback_is_also_at_localhost_and_only_with_its_port() {
+        assert!(is_member_at("http://localhost:7101", "127.0.0.1:7101"));
+        assert!(is_member_at("https://localhost:7101", "[::1]:7101"));
+        assert!(is_member_at("http://127.0.0.1:7101", "localhost:7101"));
+        assert!(!is_member_at("http://localhost:7101", "10.0.0.5:7101"));
+        assert!(!is_member_at("http://localhost:7101", "db.example:7101"));
+        for other in ["localhost:8080", "localhost", "a.localhost:7101", "localhost.example:7101"] {
+            assert!(!is_member_at(&format!("http://{other}"), "127.0.0.1:7101"), "{other}");
+        }
     }
 
     #[test]
