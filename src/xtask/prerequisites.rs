@@ -82,6 +82,8 @@ pub(crate) const CLIENT_TOOLS: Need = Need {
 };
 pub(crate) const CHROMIUM: Need =
     Need { name: "Chromium", probe: "hash chromium", remedy: Remedy::Apt("chromium") };
+pub(crate) const FIREFOX: Need =
+    Need { name: "Firefox", probe: "hash firefox-esr", remedy: Remedy::Apt("firefox-esr") };
 pub(crate) const PROMTOOL: Need =
     Need { name: "promtool", probe: "hash promtool", remedy: Remedy::Apt("prometheus") };
 pub(crate) const ETCD: Need = Need {

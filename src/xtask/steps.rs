@@ -141,6 +141,7 @@ const SLOW: Step = Step {
         prerequisites::PYTHON,
         prerequisites::CLIENT_TOOLS,
         prerequisites::CHROMIUM,
+        prerequisites::FIREFOX,
         prerequisites::PROMTOOL,
         prerequisites::PROXIES,
         prerequisites::JAVA,
