@@ -186,3 +186,15 @@ fn an_outage_is_shown_while_it_lasts_and_remembered_afterwards() {
     assert!(number(&line, "longest") >= longest, "{line}");
     assert_eq!(playground.end().0, Some(0));
 }
+
+#[test]
+fn remove_ends_a_node_whose_membership_somebody_else_has_ended() {
+    let mut playground = Playground::start(quorate(), &[]);
+    let node = playground.page["http://".len()..].replace("/ui/", "");
+    wait_until("the removal", || {
+        http(&node, "POST /ui/operate", br#"{"remove": 3}"#).is_ok_and(|(status, _)| status == 200)
+    });
+    playground.say("remove n3");
+    let _ = playground.hear("n3 is no longer a member");
+    assert_eq!(playground.end().0, Some(0));
+}

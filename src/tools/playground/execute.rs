@@ -19,7 +19,7 @@ const READY_TIME: Duration = Duration::from_secs(30);
 /// How long a command that needs a leader waits for an election to end.
 const ELECTION_TIME: Duration = Duration::from_secs(5);
 /// How long a node may take to report its status.
-const ANSWER_TIME: Duration = Duration::from_millis(500);
+pub(super) const ANSWER_TIME: Duration = Duration::from_millis(500);
 
 /// A running playground.
 pub(super) struct Playground<'a> {

@@ -6,7 +6,7 @@ use quorate_client::{Client, Error as ClientError};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op};
 
-use super::execute::Playground;
+use super::execute::{ANSWER_TIME, Playground};
 use crate::Error;
 use crate::playground::MAX_NODES;
 
@@ -48,9 +48,26 @@ impl Playground<'_> {
         Ok(Ok(()))
     }
 
+    /// Ends a node's membership, unless somebody else has done so, as with `quorate member remove`.
+    async fn expel(&self, id: u64) -> Result<(), ClientError> {
+        let removal = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await;
+        if removal.as_ref().is_err_and(ClientError::is_certain) && self.has_left(id).await {
+            return Ok(());
+        }
+        removal
+    }
+
+    /// Whether the leader's list of members lacks a node.
+    async fn has_left(&self, id: u64) -> bool {
+        let answers = self.console.ask_nodes(self.cluster.clients(), ANSWER_TIME).await;
+        let mut statuses = answers.nodes.into_iter().filter_map(|(_, status)| status);
+        let leader = statuses.find(|status| Some(status.node) == answers.leader);
+        leader.is_some_and(|status| status.members.iter().all(|member| member.id != NodeId(id)))
+    }
+
     /// Removes a node from the cluster and kills it.
     pub(super) async fn remove(&mut self, id: u64) -> Result<(), Error> {
-        if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
+        if let Err(why) = self.expel(id).await {
             let fate = if why.is_certain() { "stays" } else { "may or may not be removed" };
             self.fail(format!("n{id} {fate}: {why}"));
             return Ok(());
@@ -64,7 +81,7 @@ impl Playground<'_> {
     /// Erases a node's disk. Its votes and log are lost, so it must rejoin as a new member.
     pub(super) async fn wipe(&mut self, id: u64) -> Result<(), Error> {
         self.cluster.kill(id).await;
-        if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
+        if let Err(why) = self.expel(id).await {
             self.fail(format!("n{id} was killed, but its disk was not erased: {why}"));
             return Ok(());
         }
