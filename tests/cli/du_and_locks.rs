@@ -123,6 +123,27 @@ async fn reports_of_long_names_come_in_pages_and_the_commands_join_them() {
 }
 
 #[tokio::test]
+async fn the_pages_of_holders_reach_every_lease() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let mut clients = Vec::new();
+    for _ in 0..5 {
+        let client = cluster.client().await;
+        let grants = (0..820).map(|_| client.lease_grant(Duration::from_secs(600)));
+        futures_util::future::try_join_all(grants).await.unwrap();
+        clients.push(client);
+    }
+    let page = |skip: &str| {
+        let request = format!("GET /v1/holders?skip={skip}");
+        serde_json::from_str::<Value>(&http(cluster.endpoint(1), &request, b"").unwrap().1).unwrap()
+    };
+    let first = page("0");
+    let second = page(first["next"].as_str().unwrap());
+    let rows = [&first, &second].map(|it| it["holders"].as_array().unwrap().len());
+    assert_eq!(first["omitted"], rows[1]);
+    assert_eq!((rows[0] + rows[1], &second["next"]), (4_100, &Value::Null));
+}
+
+#[tokio::test]
 async fn a_refusal_quotes_little_of_a_long_parameter() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

@@ -142,6 +142,10 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
     let slowest = report["slowest"].as_array().unwrap();
     assert!(!slowest.is_empty() && slowest.iter().all(|it| it["request"]["operation"] != "watch"));
     assert_eq!(top(&cluster, "--sort watches")["clients"][0]["watches"], 120);
+    let found = top(&cluster, "--find app-45");
+    assert_eq!(found["more_clients"], 0);
+    assert_eq!(client(&found, "app-45")["connections"], 1);
+    assert!(found["clients"].as_array().unwrap().iter().all(|it| it["program"] == "app-45"));
     assert!(text.contains("leaker: 100% of all watches") && text.contains("BUSIEST KEY"), "{text}");
 }
 

@@ -11,7 +11,7 @@ use super::request_summary::Activity;
 use super::samples::{Sample, Samples};
 
 /// The most leases that are counted for one client.
-const LEASES: usize = 1_000;
+pub(super) const LEASES: usize = 1_000;
 
 /// Which token or user a connection has presented.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

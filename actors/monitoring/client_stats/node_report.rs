@@ -1,13 +1,15 @@
 //! Makes a node's report from its meters, on a thread that serves no client.
 
 use std::collections::BTreeMap;
+use std::iter::repeat;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate_protocol::wire::client::{KeyRange, Range, Success};
 use quorate_state::kv::Page;
 
 use super::access_pattern::pattern;
-use super::counters::{Identity, Slow, Tally};
+use super::counters::{Identity, LEASES, Slow, Tally};
 use super::hot_keys::Usage;
 use super::ranking::{rank, slowest};
 use super::report::{
@@ -42,26 +44,30 @@ impl ClientStats {
         tasks::spawn_blocking(move || client_stats.report(question, page)).await.ok()
     }
 
-    /// The clients that have granted or renewed `lease`, or with 0 any lease that exists. The caller
-    /// has checked the rights. Returns `None` if the node is stopping.
-    pub async fn holders(&self, lease: u64, scope: Scope) -> Option<Vec<Holder>> {
+    /// The first clients that have granted or renewed one of `leases`, in the order of the leases,
+    /// and how many more there are. The caller has checked the rights. Returns `None` if the node is
+    /// stopping.
+    pub async fn holders(
+        &self,
+        leases: RangeInclusive<u64>,
+        scope: Scope,
+    ) -> Option<(Vec<Holder>, usize)> {
         let client_stats = self.clone();
         let find = move || {
-            let clients = client_stats
-                .open_clients(scope)
-                .into_iter()
-                .chain(client_stats.closed_clients(scope));
-            let all = clients.flat_map(|Found { row, tally }| {
-                let is_open = row.rates.connections > 0;
-                let holder = move |lease| Holder { lease, who: row.who.clone(), is_open };
-                tally.leases.into_iter().filter(|own| [0, *own].contains(&lease)).map(holder)
-            });
-            all.filter(|it| client_stats.own.has_lease(it.lease)).take(HOLDERS).collect()
+            let mut clients = client_stats.open_clients(scope);
+            clients.extend(client_stats.closed_clients(scope));
+            let pairs = clients.iter().flat_map(|it| it.tally.leases.iter().zip(repeat(it)));
+            let is_asked =
+                |lease: u64| leases.contains(&lease) && client_stats.own.has_lease(lease);
+            let mut all: Vec<_> = pairs.filter(|(lease, _)| is_asked(**lease)).collect();
+            all.sort_by_key(|(lease, _)| **lease);
+            let first = all.iter().take(HOLDERS).map(|(lease, client)| client.holder_of(**lease));
+            (first.collect(), all.len().saturating_sub(HOLDERS))
         };
         tasks::spawn_blocking(find).await.ok()
     }
 
-    pub(super) fn report(&self, Question { scope, order }: Question, page: Page) -> Top {
+    pub(super) fn report(&self, Question { scope, order, find }: Question, page: Page) -> Top {
         let mut clients = self.open_clients(scope);
         clients.extend(self.closed_clients(scope));
         let mut total = Rates::default();
@@ -76,6 +82,7 @@ impl ClientStats {
             vec![memory_report::row(&self.own.node_status, clients.iter().map(|it| &it.row))];
         let programs =
             group_by_program::of_node(clients.iter().map(|it| (&it.row, &it.tally)), &total);
+        clients.retain(|found| found.is_named(&find));
         let more_clients = rank(&mut clients, |found| &found.row, order, &total);
         let clients = clients.into_iter().map(Found::into_row).collect();
         Top { total, clients, more_clients, programs, keys, prefixes, slowest, memory }
@@ -189,6 +196,20 @@ impl ClientStats {
 }
 
 impl Found {
+    fn is_named(&self, text: &str) -> bool {
+        let Who { node, address, program, user, .. } = &self.row.who;
+        [&format!("n{node}/{address}"), program, user].iter().any(|name| name.contains(text))
+    }
+
+    fn holder_of(&self, lease: u64) -> Holder {
+        Holder {
+            lease,
+            who: self.row.who.clone(),
+            is_open: self.row.rates.connections > 0,
+            has_more: self.tally.leases.len() >= LEASES,
+        }
+    }
+
     fn into_row(self) -> ClientRow {
         ClientRow { mostly: pattern(&[&self.tally], &self.row.rates), ..self.row }
     }

@@ -62,12 +62,15 @@ impl Order {
 }
 
 /// What a node is asked to report.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Question {
     /// The connections to report.
     pub scope: Scope,
     /// Decides which clients are left out, if there are too many.
     pub order: Order,
+    /// Lists only the clients whose address, program or user contains this.
+    #[serde(default)]
+    pub find: String,
 }
 
 /// Who uses a node or a cluster.
@@ -154,6 +157,8 @@ pub struct Holder {
     pub who: Who,
     /// Whether its connection is still open.
     pub is_open: bool,
+    /// Whether the node remembers no further leases of this client, which may have more.
+    pub has_more: bool,
 }
 
 /// What clients use: rates over the last five to ten seconds, and what they hold now.

@@ -124,7 +124,7 @@ fn thousands_of_program_names_fill_a_bounded_table_and_all_are_counted() {
         meter.count(|| get("key".into()));
     }
     assert!(client_stats.own.entries.lock().open.is_empty());
-    let question = Question { scope: Scope::All, order: Order::Requests };
+    let question = Question { scope: Scope::All, order: Order::Requests, find: String::new() };
     let top = client_stats.report(question, Page { entries: 1, bytes: 1 });
     assert_eq!(top.clients.len() + top.more_clients, GROUPS + 1);
     assert_eq!(top.total.closed_connections, 3_000);

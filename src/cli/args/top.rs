@@ -13,8 +13,11 @@ pub struct TopArgs {
     /// The column to sort clients by; `share` is a client's largest share of any other column
     #[arg(long, value_name = "COLUMN", default_value = "share", value_parser = order())]
     pub sort: Order,
+    /// List only the clients whose address, program or user contains this text
+    #[arg(long, value_name = "TEXT")]
+    pub find: Option<String>,
     /// Close a connection, named as in the list: n2/10.0.0.7:41234. Its program may connect again
-    #[arg(long, value_name = "CLIENT", conflicts_with_all = ["once", "sort"])]
+    #[arg(long, value_name = "CLIENT", conflicts_with_all = ["once", "sort", "find"])]
     pub close: Option<String>,
 }
 

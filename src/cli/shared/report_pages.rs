@@ -18,6 +18,7 @@ pub(crate) fn joined(
         rows.append(page[list].as_array_mut().unwrap_or(&mut Vec::new()));
         let next = page.as_object_mut().and_then(|page| page.remove("next"));
         let Some(next) = next.filter(|_| rows.len() < most) else { break };
+        let next = next.as_str().map_or_else(|| next.to_string(), str::to_owned);
         page = ask(&format!("{query}{separator}skip={next}"))?;
     }
     if rows.len() > most {

@@ -8,7 +8,6 @@ use serde_json::json;
 use super::body::no_body;
 use super::params::{Params, bad_request};
 use super::report::{Report, send, short_report};
-use super::usage_queries::skipped;
 use super::{Head, READ, Web, at, respond};
 
 /// The longest description of a rollback, in bytes.
@@ -59,22 +58,26 @@ async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
     let answer = async {
         let params = Params::of(request.head(), &["lease", "skip"])?;
         let lease = params.number("lease")?.unwrap_or(0);
-        let skip = skipped(&params)?;
+        let first = params.number("skip")?.unwrap_or(0);
         no_body(body.into_inner()).await?;
         let client = web.client(&Head::of(&request)).await?;
         let scope = client.scope().await?;
         // The other nodes may take a while to answer.
         client.release_slot();
-        let holders = web.collector.holders(lease, scope).await?;
+        let (nodes, page) = web.collector.holders(lease, first, scope).await?;
         let json = Report::of(|out| {
             out.field("owner", web.gateway.lease_owner(lease).filter(|_| scope == Scope::All));
-            let listed = out.list("holders", holders.iter().skip(skip), |out, holder| {
+            out.field("nodes", nodes);
+            let listed = out.list("holders", &page.rows, |out, holder| {
                 let mut row = json!(holder);
                 // The lease is sent as a string, because JavaScript would round the number.
                 row["lease"] = holder.lease.to_string().into();
                 out.value(row);
             });
-            out.rest(skip + listed, holders.len());
+            out.field("omitted", page.all - listed);
+            if let Some(next) = page.next(listed) {
+                out.field("next", next.to_string());
+            }
             Ok::<_, Failure>(())
         });
         Ok(send(&client, json?))

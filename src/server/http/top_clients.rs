@@ -13,6 +13,9 @@ use super::params::{Params, bad_request};
 use super::report::short_report;
 use super::{Answer, Head, READ, Web, at, respond};
 
+/// The longest text to find, which is sent to every node.
+const FIND_BYTES: usize = 256;
+
 /// The routes. They answer above the connection limit, which is when an operator needs them.
 pub(crate) fn routes() -> [Resource; 2] {
     [at("/v1/top", READ).get(top), at("/v1/top/close", "POST, OPTIONS").post(close)]
@@ -23,13 +26,17 @@ async fn top(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> H
 }
 
 async fn report(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let sort = Params::of(request.head(), &["sort"])?.text("sort");
-    let order = sort.map_or(Ok(Order::Share), |name| order(&name))?;
+    let params = Params::of(request.head(), &["sort", "find"])?;
+    let find = params.text("find").unwrap_or_default();
+    if find.len() > FIND_BYTES {
+        return Err(bad_request(format!("`find` may have at most {FIND_BYTES} bytes")));
+    }
+    let order = params.text("sort").map_or(Ok(Order::Share), |name| order(&name))?;
     no_body(body.into_inner()).await?;
     let client = web.client(&Head::of(request)).await?;
     client.count_at_least("top");
     let scope = client.scope().await?;
-    short_report(&client, &web.collector.top(Question { scope, order }).await?)
+    short_report(&client, &web.collector.top(Question { scope, order, find }).await?)
 }
 
 fn order(name: &str) -> Result<Order, Failure> {

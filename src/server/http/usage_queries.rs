@@ -6,9 +6,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_actors::gateway::Asker;
 use quorate_protocol::wire::client::rights::Need;
-use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange};
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, Success};
 use quorate_state::kv::{
-    Contender, Folder, Holding, KeyChange, Stamp, StateMachine, WaitQueue, WaitQueueKind, due_time,
+    Contender, Folder, Holding, KeyChange, ReadOp, Stamp, StateMachine, WaitQueue, WaitQueueKind,
+    due_time,
 };
 use serde_json::json;
 
@@ -181,6 +182,8 @@ fn contender(out: &mut Report, state: &StateMachine, Contender { entry, since }:
     // A lease is a string, because JavaScript rounds numbers above 2^53.
     out.field("lease", entry.lease.to_string());
     out.field("lease_hex", format!("{:016x}", entry.lease));
+    let lease = state.read(&ReadOp::LeaseTime(entry.lease));
+    out.field("left_ms", if let Ok(Success::Lease(it)) = lease { it.left_ms } else { None });
     out.field("revision", entry.create_revision);
     out.field("by", history.stamp(entry.create_revision).map(|stamp| &*stamp.by));
     out.field("for_ms", since_ms.map(|since_ms| now_ms.saturating_sub(since_ms)));

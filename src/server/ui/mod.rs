@@ -12,6 +12,7 @@ mod collector;
 mod first_reports;
 mod health;
 mod history;
+mod holder_page;
 mod last_seen;
 mod node_badges;
 mod page_updates;

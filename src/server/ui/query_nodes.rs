@@ -3,7 +3,7 @@
 
 use futures_util::future::join_all;
 use quorate_actors::events::timeline::Record;
-use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
+use quorate_actors::monitoring::client_stats::{Question, Scope, Top};
 use quorate_actors::peer_actor::link::connect;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::Collector;
 use super::collector::{TIMEOUT, ask};
+use super::holder_page::HolderPage;
 use super::report::{Report, ReportRequest};
 
 /// The answer to `GET /v1/top`.
@@ -66,13 +67,14 @@ pub struct NodeRow {
 impl Collector {
     /// Reports on the clients of all members. The caller has checked the rights.
     pub(crate) async fn top(&self, question: Question) -> Result<ClusterTop, Failure> {
+        let Question { scope, order, .. } = question;
         let request = ReportRequest { top: Some(question), ..ReportRequest::default() };
         let (nodes, tops) = self.ask_all(request, |report| report.top).await?;
         Ok(ClusterTop {
             cluster: self.0.dialler.node_status.cluster().to_owned(),
-            is_limited: question.scope != Scope::All,
+            is_limited: scope != Scope::All,
             nodes,
-            top: Top::of_nodes(tops.into_iter().map(|(_, top)| *top).collect(), question.order),
+            top: Top::of_nodes(tops.into_iter().map(|(_, top)| *top).collect(), order),
         })
     }
 
@@ -90,13 +92,18 @@ impl Collector {
         Ok(Events { is_limited, nodes, events })
     }
 
-    /// Finds who holds `lease`, or with 0 any lease. Open connections come first.
-    pub(crate) async fn holders(&self, lease: u64, scope: Scope) -> Result<Vec<Holder>, Failure> {
-        let request = ReportRequest { holders: Some((lease, scope)), ..ReportRequest::default() };
-        let (_, found) = self.ask_all(request, |report| report.holders).await?;
-        let mut holders: Vec<_> = found.into_iter().flat_map(|(_, holders)| holders).collect();
-        holders.sort_by_key(|holder| (holder.lease, !holder.is_open));
-        Ok(holders)
+    /// Finds who holds `lease`, or with 0 the leases from `first_lease` on.
+    pub(crate) async fn holders(
+        &self,
+        lease: u64,
+        first_lease: u64,
+        scope: Scope,
+    ) -> Result<(Vec<NodeRow>, HolderPage), Failure> {
+        let holders = Some((lease, scope));
+        let request = ReportRequest { holders, first_lease, ..ReportRequest::default() };
+        let (nodes, found) =
+            self.ask_all(request, |it| Some((it.holders?, it.more_holders))).await?;
+        Ok((nodes, HolderPage::of(found.into_iter().map(|(_, part)| part), first_lease)))
     }
 
     /// Returns a row for every member, and the `part` of each answer.

@@ -35,6 +35,8 @@ pub(super) struct ReportRequest {
     pub timeline_ms: Option<u64>,
     /// Asks who holds this lease, or with 0 any lease.
     pub holders: Option<(u64, Scope)>,
+    /// Leaves out the holders of leases with lower numbers.
+    pub first_lease: u64,
 }
 
 impl ReportRequest {
@@ -86,6 +88,8 @@ pub struct Report {
     /// The holders of leases, if they were asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holders: Option<Vec<Holder>>,
+    /// How many holders did not fit. None has a lower lease than those that did.
+    pub more_holders: usize,
     /// When the node last sent a backup, in milliseconds since 1970.
     pub backup_ms: Option<u64>,
     /// When the first of its certificates expires, in seconds since 1970.
@@ -108,10 +112,14 @@ pub struct Reporter {
 impl Reporter {
     /// Builds a report. Returns `None` if the node is stopping.
     pub(super) async fn report(&self, request: ReportRequest) -> Option<Report> {
-        let ReportRequest { since, top, close, timeline_ms, holders } = request;
-        let holders = match holders {
-            Some((lease, scope)) => Some(self.gateway.client_stats.holders(lease, scope).await?),
-            None => None,
+        let ReportRequest { since, top, close, timeline_ms, holders, first_lease } = request;
+        let (holders, more_holders) = match holders {
+            Some((lease, scope)) => {
+                let leases = if lease == 0 { first_lease..=u64::MAX } else { lease..=lease };
+                let (first, more) = self.gateway.client_stats.holders(leases, scope).await?;
+                (Some(first), more)
+            }
+            None => (None, 0),
         };
         let has_closed = match close {
             Some((address, scope)) => Some(self.gateway.client_stats.close(address, scope).await),
@@ -146,6 +154,7 @@ impl Reporter {
             has_closed,
             timeline,
             holders,
+            more_holders,
             backup_ms,
             certificate_ends: first_end(&node_status.tls),
         })

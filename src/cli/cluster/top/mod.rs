@@ -22,7 +22,7 @@ use source::ReportSource;
 /// # Errors
 /// If no node answers, or the caller lacks the right.
 pub fn top(common: &Common, args: &TopArgs) -> Result<(), Failed> {
-    let mut source = ReportSource::new(common)?;
+    let mut source = ReportSource::new(common, args.find.as_deref())?;
     if let Some(client) = &args.close {
         source.close(client)?;
         return match (common.json(), common.quiet) {

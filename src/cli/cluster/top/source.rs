@@ -22,17 +22,22 @@ pub(super) struct ReportSource {
     agent: Agent,
     filter: ClusterFilter,
     timeout: Duration,
+    /// The part of the query that selects clients, if only some are wanted.
+    find: String,
 }
 
 impl ReportSource {
-    pub(super) fn new(common: &Common) -> Result<Self, Failed> {
+    pub(super) fn new(common: &Common, find: Option<&str>) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms);
-        Ok(Self { agent: http_agent(), filter: ClusterFilter::new(common)?, timeout })
+        let find =
+            find.map(|text| format!("&find={}", utf8_percent_encode(text, NON_ALPHANUMERIC)));
+        let find = find.unwrap_or_default();
+        Ok(Self { agent: http_agent(), filter: ClusterFilter::new(common)?, timeout, find })
     }
 
     pub(super) fn report(&mut self, order: Order) -> Result<ClusterTop, Failed> {
         self.try_each(|source, address| {
-            let url = url(address, &format!("/v1/top?sort={}", order.name()));
+            let url = url(address, &format!("/v1/top?sort={}{}", order.name(), source.find));
             let answer = source.prepared(source.agent.get(url)).call();
             let body = match answer.and_then(|mut answer| answer.body_mut().read_to_vec()) {
                 Ok(body) => body,

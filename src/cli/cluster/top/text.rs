@@ -9,7 +9,7 @@ use quorate_server::ui::ClusterTop;
 use super::columns::Cell::{Number, Text};
 use super::columns::{Cell, Column, short, table};
 
-/// The most rows of keys, prefixes and slow requests.
+/// The most rows of keys, prefixes and slow requests on a screen.
 const ROWS: usize = 10;
 /// The most characters of a program's name in a table.
 const PROGRAM_CHARS: usize = 24;
@@ -82,9 +82,9 @@ fn largest_holder(row: &MemoryRow) -> String {
         .unwrap_or_default()
 }
 
-/// The report with all its clients.
+/// The report with all its rows.
 pub(super) fn whole(report: &ClusterTop, width: Option<usize>) -> Vec<String> {
-    let rest = others(report, ROWS, width);
+    let rest = others(report, usize::MAX, width);
     printable([summary(report), clients(report, usize::MAX, width), rest].concat())
 }
 
@@ -111,13 +111,15 @@ pub(super) fn missing(report: &ClusterTop) -> impl Iterator<Item = String> {
 fn summary(report: &ClusterTop) -> Vec<String> {
     let total = &report.top.total;
     let mut lines = vec![format!(
-        "{}: {} connections, {} requests/s, {} B/s in, {} B/s out, {} watches",
+        "{}: {} {}, {} requests/s, {} B/s in, {} B/s out, {} {}",
         report.cluster,
         total.connections,
+        if total.connections == 1 { "connection" } else { "connections" },
         short(total.requests_per_s),
         short(total.received_bytes_per_s),
         short(total.sent_bytes_per_s),
         total.watches,
+        if total.watches == 1 { "watch" } else { "watches" },
     )];
     lines.extend(missing(report));
     if report.is_limited {
@@ -153,7 +155,7 @@ fn clients(report: &ClusterTop, most: usize, width: Option<usize>) -> Vec<String
     let shown = &all[..all.len().min(most)];
     let mut lines = section(table(&CLIENTS, shown, width));
     if let more @ 1.. = all.len() - shown.len() + report.top.more_clients {
-        lines.push(format!("and {more} more"));
+        lines.push(format!("and {more} more: --find selects clients"));
     }
     lines
 }
