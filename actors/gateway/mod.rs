@@ -35,7 +35,7 @@ use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{Call, ForwardActor, incoming};
 use crate::gateway::tunnel::TunnelActor;
 use crate::messages::reply::{ClientThread, Outcome, Reply};
-use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
+use crate::messages::{Dispatch, ListWatches, ListedWatches, Load, Question, Submit};
 use crate::monitoring::client_stats::ClientStats;
 use crate::monitoring::metrics::Metrics;
 use crate::node_status::NodeStatus;
@@ -259,14 +259,14 @@ impl Gateway {
         Ok(self.state.read().point_in_time())
     }
 
-    /// The sessions, leases and watches for the web UI. Each list is cut to its first items.
-    pub async fn holdings(&self) -> Result<Holdings, Failure> {
+    /// One page of this node's watches. The caller has checked the rights.
+    pub async fn list_watches(&self, asked: ListWatches) -> Result<ListedWatches, Failure> {
         self.revision().await?;
-        let mut held = self.local.state_machine.send(ListHoldings).await.map_err(|_| leaving())?;
-        for (connection, meter) in &held.meters {
-            held.owners.extend(meter.upgrade().map(|meter| (*connection, meter.describe())));
+        let mut listed = self.local.state_machine.send(asked).await.map_err(|_| leaving())?;
+        for (connection, meter) in &listed.meters {
+            listed.owners.extend(meter.upgrade().map(|meter| (*connection, meter.describe())));
         }
-        Ok(held)
+        Ok(listed)
     }
 
     /// Executes the requests that another member forwards. Returns why its connection ended.

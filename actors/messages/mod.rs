@@ -59,7 +59,7 @@
 //! | [`Saved`] | checkpoint → snapshot |
 //! | [`Replace`] | snapshot → state machine |
 //! | [`Installed`] | state machine → raft, snapshot |
-//! | [`Watching`], [`ListHoldings`] | gateway → state machine |
+//! | [`Watching`], [`ListWatches`] | gateway → state machine |
 //! | `Notify` | state machine → dispatch |
 //! | [`Noticed`] | dispatch → client session |
 //! | [`Drain`], [`CatchUp`], [`Loaded`], `Reclaim`, `Vouch` | an actor → itself |

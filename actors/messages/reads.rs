@@ -7,52 +7,34 @@ use actix::Message;
 use bytes::Bytes;
 use quorate_core::replica::Asked;
 use quorate_protocol::types::{Moment, SessionId};
-use quorate_protocol::wire::client::{Failure, Lease};
-use quorate_state::kv::{Holder, ReadOp, StateMachine};
+use quorate_protocol::wire::client::Failure;
+use quorate_state::kv::ReadOp;
 
 use super::HelloReply;
 use super::reply::Reply;
 use crate::monitoring::client_stats::Meter;
 
-/// For each watch, its connection's number and a description of its keys.
-pub type Watches = Vec<(u64, String)>;
-
-/// List the sessions, leases and watches, up to a limit for each list.
+/// List some of this node's watches.
 #[derive(Message)]
-#[rtype(result = "Holdings")]
-pub struct ListHoldings;
+#[rtype(result = "ListedWatches")]
+pub struct ListWatches {
+    /// How many watches to leave out at the start.
+    pub skip: usize,
+    /// The most watches to list.
+    pub most: usize,
+}
 
-/// The sessions, leases and watches for the web UI. Each list is cut to its first items.
+/// One page of a node's watches, for the web UI.
 #[derive(Debug)]
-pub struct Holdings {
-    /// The sessions.
-    pub sessions: Vec<Holder>,
-    /// The leases, each with its first keys and the number of all.
-    pub leases: Vec<(Lease, u64)>,
-    /// The watches on this node.
-    pub watches: Watches,
+pub struct ListedWatches {
+    /// For each watch, its connection's number and a description of its keys.
+    pub watches: Vec<(u64, String)>,
+    /// How many watches the node has.
+    pub all: usize,
     /// The client behind each connection that has one of these watches.
     pub owners: BTreeMap<u64, String>,
     /// The gateway fills `owners` from these, because that takes the locks of client threads.
     pub(crate) meters: BTreeMap<u64, Weak<Meter>>,
-}
-
-impl Holdings {
-    /// The most items in each list.
-    const MOST: usize = 200;
-    /// The most keys of one lease.
-    const KEYS: usize = 20;
-
-    /// Collects the lists from the current state.
-    pub(crate) fn of(state: &StateMachine, watches: impl FnOnce(usize) -> Watches) -> Self {
-        Self {
-            sessions: state.holders(Self::MOST),
-            leases: state.held(Self::MOST, Self::KEYS),
-            watches: watches(Self::MOST),
-            owners: BTreeMap::new(),
-            meters: BTreeMap::new(),
-        }
-    }
 }
 
 /// A question with its reply handle.

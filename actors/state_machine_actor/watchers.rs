@@ -14,7 +14,7 @@ use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
 use super::StateMachineActor;
 use crate::applied_state::SharedState;
 use crate::messages::{
-    Attention, CatchUp, EndWatches, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify,
+    Attention, CatchUp, EndWatches, ListWatches, ListedWatches, Listener, Loaded, Noticed, Notify,
     SendProgress, WatchEnd, Watching,
 };
 use crate::monitoring::metrics::Metrics;
@@ -269,15 +269,17 @@ impl Handler<EndWatches> for StateMachineActor {
     }
 }
 
-impl Handler<ListHoldings> for StateMachineActor {
-    type Result = MessageResult<ListHoldings>;
-    fn handle(&mut self, _: ListHoldings, _: &mut Self::Context) -> Self::Result {
-        let watches = |most| self.watchers.publisher.listed(most);
-        let mut held = Holdings::of(&self.state.read(), watches);
-        for (connection, _) in &held.watches {
-            let listener = self.watchers.listeners.get(connection);
-            held.meters.extend(listener.map(|listener| (*connection, listener.meter.clone())));
-        }
-        MessageResult(held)
+impl Handler<ListWatches> for StateMachineActor {
+    type Result = MessageResult<ListWatches>;
+    fn handle(&mut self, asked: ListWatches, _: &mut Self::Context) -> Self::Result {
+        let Watchers { publisher, listeners, .. } = &self.watchers;
+        let end = asked.skip.saturating_add(asked.most);
+        // One more shows whether the list goes on. The count alone includes watches that are ending.
+        let first = publisher.listed(end.saturating_add(1));
+        let all = if first.len() > end { publisher.count().max(first.len()) } else { first.len() };
+        let watches: Vec<_> = first.into_iter().skip(asked.skip).take(asked.most).collect();
+        let meter = |connection| Some((connection, listeners.get(&connection)?.meter.clone()));
+        let meters = watches.iter().filter_map(|(connection, _)| meter(*connection)).collect();
+        MessageResult(ListedWatches { watches, all, owners: BTreeMap::new(), meters })
     }
 }

@@ -231,6 +231,11 @@ impl Browser {
     }
 
     async fn click_at(&mut self, place: &Value) {
+        // The page takes a click for a repeated one, unless the mouse has come from elsewhere.
+        for (x, y) in [(&json!(0), &json!(0)), (&place[0], &place[1])] {
+            self.call("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": x, "y": y}))
+                .await;
+        }
         for kind in ["mousePressed", "mouseReleased"] {
             let event = json!({
                 "type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1,

@@ -17,7 +17,10 @@ pub(super) const PALE_TEXT: &str = "(() => {
         it ? [...below(it.parentElement), getComputedStyle(it).backgroundColor] : [];
     return [...document.querySelectorAll('header *, main *')].filter((it) => {
         if (!it.innerText?.trim() || it.children.length > 0) return false;
-        const ratio = luminance(below(it)) / luminance([getComputedStyle(it).color]);
+        const { color, opacity } = getComputedStyle(it);
+        const share = it.matches(':disabled, [aria-disabled]') ? 100 : 100 * opacity;
+        const ink = `color-mix(in srgb, ${color} ${share}%, transparent)`;
+        const ratio = luminance(below(it)) / luminance([...below(it), ink]);
         return Math.max(ratio, 1 / ratio) < 4.5;
     }).map((it) => it.outerHTML);
 })()";

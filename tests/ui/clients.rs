@@ -38,13 +38,14 @@ async fn the_client_that_leaks_watches_comes_first_and_can_be_closed() {
         assert_eq!(browser.value(FAULTS).await, "", "at {width} pixels");
         browser.picture(&format!("clients-{width}-{}", if dark { "dark" } else { "light" })).await;
     }
-    browser.click("[data-all]").await;
+    browser.click("[data-id=all]").await;
     browser.until("document.querySelectorAll('.clients .list tbody tr').length > 12").await;
 
-    browser.value("window.confirm = (question) => Boolean(window.asked = question); 0").await;
-    browser.click("[data-close]").await;
+    browser.click(".clients td button").await;
+    let question = browser.value("document.getElementById('question').textContent").await;
+    assert!(question.to_string().contains("leaker"), "{question}");
+    browser.click("#question .danger").await;
     browser.until("document.getElementById('told').textContent.startsWith('Closed')").await;
-    assert!(browser.value("asked").await.to_string().contains("leaker"));
     browser.until("document.querySelector('.clients h2').innerText.endsWith(' 0 watches')").await;
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
 

@@ -44,13 +44,13 @@ async fn a_page_in_the_minority_moves_to_the_majority_and_never_shows_two_crowns
 
     cluster.net().split(&most[..1], &most[1..]);
     browser.until(&format!("{SAY}.endsWith('check the network between the nodes')")).await;
-    browser.until(&format!("{CROWNS} === 0")).await;
+    browser.until(&format!("{CROWNS} === 0 && {STALL}.startsWith('no write for')")).await;
 
     cluster.net().heal();
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     let paused = cluster.leader().await;
     cluster.pause(paused);
-    browser.until(&format!("{SAY}.endsWith('n{paused} away') && {CROWNS} === 1")).await;
+    browser.until(&format!("{SAY}.endsWith('n{paused} out of reach') && {CROWNS} === 1")).await;
     cluster.resume(paused);
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     assert_eq!(browser.value("wrong").await, "");
@@ -98,6 +98,10 @@ async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
     }
     browser.until(&format!("{HEALTH} === 'refuses writes' && {STALL} !== ''")).await;
     browser.until(&format!("{ALARMS}.includes('free some space there')")).await;
+    browser.value("location.hash = '#metrics'").await;
+    browser
+        .until(&format!("document.querySelector('.metrics div').textContent === {ALARMS}"))
+        .await;
     playground.say("heal");
     browser.until(&is_calm).await;
     assert_eq!(playground.end().0, Some(0));

@@ -17,14 +17,18 @@ mod accessibility;
 mod clients;
 mod explaining;
 mod failover_replay;
+mod firefox;
 mod health;
 mod keys;
+mod lists;
 mod origins;
 mod playground;
+mod presses;
+
 mod serving;
 
-const VIEWS: [&str; 8] =
-    ["cluster", "keys", "clients", "members", "held", "metrics", "events", "film"];
+const VIEWS: [&str; 9] =
+    ["cluster", "keys", "queues", "clients", "members", "held", "metrics", "events", "film"];
 const HEALTH: &str = "document.getElementById('health').textContent";
 
 /// A script that finds content that overflows the page or is unexpectedly empty.
@@ -46,6 +50,7 @@ async fn every_view_fits_into_every_window_and_complains_of_nothing() {
             let ready = match view {
                 "film" => "document.querySelector('.steps li')",
                 "keys" => "document.querySelector('.keylist button')",
+                "queues" => "document.querySelector('main').innerText.includes('None.')",
                 "clients" | "held" => "document.querySelector('main td')",
                 _ => "document.querySelector('main').innerText.includes('n5')",
             };
@@ -73,6 +78,8 @@ async fn without_a_quorum_the_page_says_why_and_what_to_do() {
     browser.until(&format!("{HEALTH} === 'no quorum'")).await;
     let said = browser.value("document.getElementById('say').textContent").await;
     assert_eq!(said, "1 of 3 voters up, 2 are needed: start n2, n3");
+    browser.look(Look { width: 1280, height: 800, dark: false }).await;
+    browser.until("document.getElementById('say').offsetWidth > innerWidth / 2").await;
     browser.picture("no-quorum").await;
     cluster.start_node(2);
     browser.until(&format!("{HEALTH} === 'degraded'")).await;
@@ -138,7 +145,9 @@ async fn the_page_goes_on_at_another_node_when_its_own_is_gone() {
             cluster.pause(2);
         }
         browser.until(&format!("{HEALTH} === 'degraded'")).await;
-        browser.until("document.getElementById('say').textContent.endsWith('n2 away')").await;
+        let state = if gone == "killed" { "n2 away" } else { "n2 out of reach" };
+        let say = "document.getElementById('say').textContent";
+        browser.until(&format!("{say}.endsWith('{state}')")).await;
         // Keys can still be read and written, although the node that served the page is down.
         browser.value("location.hash = '#keys'").await;
         browser.until("document.querySelector('.keylist button')").await;

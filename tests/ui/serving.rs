@@ -31,11 +31,11 @@ async fn the_page_is_small_and_a_second_visit_transfers_no_file() {
     cluster.leader().await;
     let files =
         "performance.getEntries().filter((it) => it.initiatorType && it.initiatorType !== 'fetch')";
-    for wire_budget in [10_000..100_000, 1..1_000] {
+    for wire_budget in [10_000..110_000, 1..1_000] {
         browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
         browser.until(&format!("{HEALTH} === 'healthy'")).await;
         assert_eq!(browser.value(&format!("{files}.length")).await, 3);
-        for (size, budget) in [("transferSize", wire_budget), ("decodedBodySize", 0..300_000)] {
+        for (size, budget) in [("transferSize", wire_budget), ("decodedBodySize", 0..350_000)] {
             let sum = format!("{files}.reduce((sum, file) => sum + file.{size}, 0)");
             let bytes = browser.value(&sum).await.as_u64().unwrap();
             println!("{size}: {bytes}");

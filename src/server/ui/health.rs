@@ -1,7 +1,6 @@
 //! The header of the page: the cluster's health as this node sees it.
 
 use quorate_actors::node_status::NodeStatus;
-use quorate_actors::peer_actor::dial_errors::Cause;
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::{
     Condition, Health, Verdict, all_alarms, assess, election_timeout, names, quorum,
@@ -90,10 +89,11 @@ impl VisibleCluster<'_> {
     /// Nodes count as down only if they refuse connections. Silent nodes may have a quorum of
     /// their own.
     fn are_missing_down(&self) -> bool {
-        let cause = |id| Some(self.states.get(id)?.away.as_ref()?.cause);
-        self.missing()
-            .iter()
-            .all(|id| matches!(cause(id), Some(Cause::NothingListens | Cause::Dropped)))
+        self.missing().into_iter().all(|id| self.is_down(id))
+    }
+
+    fn is_down(&self, id: NodeId) -> bool {
+        self.states.get(&id).is_some_and(node_badges::is_down)
     }
 
     /// The leader of the highest term, if it answers and has not lost its quorum.
@@ -127,7 +127,7 @@ impl VisibleCluster<'_> {
             }
             _ if self.leader().is_some() => self.with_leader(),
             Verdict::NoQuorum if self.has_lost_data() => {
-                json!(["no quorum", "bad", sentence(self.health.clone())])
+                json!(["no quorum", "bad", self.sentence()])
             }
             _ if is_asking || self.status(own).is_none() => {
                 unknown("waiting for the nodes to answer")
@@ -151,7 +151,7 @@ impl VisibleCluster<'_> {
     }
 
     fn with_leader(&self) -> Value {
-        let sentence = sentence(self.health.clone());
+        let sentence = self.sentence();
         if self.leader().is_some_and(|leader| leader.lacks_space()) {
             return json!(["refuses writes", "bad", sentence]);
         }
@@ -162,6 +162,24 @@ impl VisibleCluster<'_> {
             }
             _ => json!(["stalled", "bad", sentence]),
         }
+    }
+
+    /// The headline must be short, so the members that do not answer are named together, at its end.
+    fn sentence(&self) -> String {
+        let mut health = self.health.clone();
+        let unheard = health.members.extract_if(.., |it| {
+            it.condition == Condition::Unreachable && !health.lost_disks.contains(&it.member.id)
+        });
+        let (down, silent): (Vec<_>, Vec<_>) =
+            unheard.map(|it| it.member.id).partition(|id| self.is_down(*id));
+        let mut parts = vec![health.summary()];
+        parts.extend(health.faults());
+        for (ids, state) in [(silent, "out of reach"), (down, "away")] {
+            if !ids.is_empty() {
+                parts.push(format!("{} {state}", names(ids)));
+            }
+        }
+        parts.join("; ")
     }
 
     fn without_quorum(&self) -> Value {
@@ -184,18 +202,4 @@ impl VisibleCluster<'_> {
 
 fn unknown(why: &str) -> Value {
     json!(["unknown", "warn", why])
-}
-
-/// The headline must be short, so the members that do not answer are named together, at its end.
-fn sentence(mut health: Health) -> String {
-    let away = health.members.extract_if(.., |it| {
-        it.condition == Condition::Unreachable && !health.lost_disks.contains(&it.member.id)
-    });
-    let away = names(away.map(|it| it.member.id));
-    let mut parts = vec![health.summary()];
-    parts.extend(health.faults());
-    if !away.is_empty() {
-        parts.push(format!("{away} away"));
-    }
-    parts.join("; ")
 }

@@ -1,6 +1,7 @@
 //! What the page shows at each node: the leader's crown, how long the node is silent, and the state
 //! of its disk and links.
 
+use quorate_actors::peer_actor::dial_errors::Cause;
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::election_timeout;
 use quorate_protocol::types::NodeId;
@@ -18,6 +19,9 @@ pub(super) fn add(fields: &mut Value, id: NodeId, states: &Nodes, crown: Option<
     } else if fields["role"] == "leader" {
         fields["role"] = json!("ex-leader");
     }
+    if is_down(state) {
+        fields["down"] = json!(true);
+    }
     if let Some(ms) = state.silent_ms {
         fields["silent"] = json!(rounded(ms));
     }
@@ -27,6 +31,11 @@ pub(super) fn add(fields: &mut Value, id: NodeId, states: &Nodes, crown: Option<
     } else if states.values().any(|reporter| vouches(reporter, id, state)) {
         fields["vouched"] = json!(true);
     }
+}
+
+/// Whether a node refuses connections. One that is only silent may run, and be cut off.
+pub(super) fn is_down(state: &NodeState) -> bool {
+    state.away.as_ref().is_some_and(|it| matches!(it.cause, Cause::NothingListens | Cause::Dropped))
 }
 
 /// Rounds a growing time down, so that a long one needs only one update a second.

@@ -159,7 +159,6 @@ fn node(state: &NodeState) -> Value {
         "backup": report.backup_ms,
         "archives": status.archives.iter().map(|it| json!([it.name, it.lag_ms / 1_000])).collect::<Value>(),
         "certificate": report.certificate_ends,
-        "alarms": status.alarms,
     })
 }
 

@@ -51,6 +51,43 @@ async fn the_list_stays_in_place_beside_writes_and_finds_text_within_names() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
+async fn a_new_key_needs_a_name_and_is_listed_and_a_deleted_one_is_found() {
+    let mut browser = Browser::start().await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let keys = (0..120).map(|number| format!("users/{number}")).chain(["other/gone".to_owned()]);
+    let puts = keys.map(|key| client.put(key, "1").into_future());
+    futures_util::future::try_join_all(puts).await.unwrap();
+    client.delete("users/11").await.unwrap();
+    client.delete("other/gone").await.unwrap();
+    browser.open(&format!("http://{}/ui/#keys/users/", cluster.endpoint(1))).await;
+    browser.until(&button("More…")).await;
+    press(&mut browser, "New key").await;
+    press(&mut browser, "Write").await;
+    until_text(&mut browser, "Give the key a name.").await;
+    assert!(client.get("users/").await.unwrap().entry.is_none());
+    browser.write("zoe").await;
+    press(&mut browser, "Write").await;
+    browser.until(&format!("{}.ariaCurrent === 'true'", button("zoe"))).await;
+
+    let link = |key: &str| format!("Deleted: see the history of {key}");
+    let living = (110..120).map(|number| number.to_string());
+    let eleven: Vec<_> = [link("users/11")].into_iter().chain(living).collect();
+    let gone = vec![link("other/gone")];
+    let searches =
+        [("11", &eleven), ("use", &vec![]), ("users/11", &eleven), ("other/gone", &gone)];
+    for (text, rows) in searches {
+        browser.value(&format!("location.hash = '#keys/users/?find={text}'")).await;
+        let rows = rows.iter().map(String::as_str);
+        until_rows(&mut browser, &["◂ all keys"].into_iter().chain(rows).collect::<Vec<_>>()).await;
+    }
+    press(&mut browser, &gone[0]).await;
+    browser.until(&format!("{PAST} === '1'")).await;
+    assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
 async fn any_key_has_an_address_and_a_name_that_hides_nothing() {
     let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
@@ -119,8 +156,8 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
         assert_eq!(browser.value("document.querySelectorAll('main p.bad').length").await, 0);
     }
     browser.click("nav a[href='#members']").await;
-    let action = "document.querySelector('[data-operate]')";
-    browser.until(&format!("getComputedStyle({action}).display === 'none'")).await;
+    browser.until("document.querySelector('.members code')").await;
+    assert_eq!(browser.value("document.querySelectorAll('main button').length").await, 0);
 
     browser.click("#signed").await;
     enter_token(&mut browser, &writer).await;
@@ -185,12 +222,14 @@ async fn without_a_leader_a_new_tab_can_enter_a_token() {
     // Without a leader, the node cannot say that this token is wrong: it may be new.
     enter_token(&mut browser, "qt_wrong").await;
     browser.until("document.getElementById('say').textContent.includes('no leader')").await;
+    let why = "document.getElementById('unchecked')";
+    browser.until(&format!("{why}.innerText.includes('does not know your token')")).await;
     // After a reload, only that refusal can have brought the button.
     reload(&mut browser).await;
     browser.until("document.getElementById('signed').textContent === 'Enter a token'").await;
     browser.click("#signed").await;
     enter_token(&mut browser, &secret).await;
-    browser.until(&format!("{HEALTH} === 'no quorum'")).await;
+    browser.until(&format!("{HEALTH} === 'no quorum' && !{why}")).await;
 }
 
 async fn enter_token(browser: &mut Browser, token: &str) {

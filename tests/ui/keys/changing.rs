@@ -2,7 +2,7 @@
 
 use super::*;
 
-async fn edit(browser: &mut Browser, text: &str) {
+pub(super) async fn edit(browser: &mut Browser, text: &str) {
     press(browser, "Edit").await;
     browser.value("document.querySelector('textarea').select()").await;
     browser.write(text).await;
@@ -15,8 +15,8 @@ pub(super) async fn write(browser: &mut Browser, text: &str) {
 }
 
 async fn delete(browser: &mut Browser) {
-    browser.value("window.confirm = () => true").await;
     press(browser, "Delete").await;
+    agree(browser, "Delete a?").await;
     until_text(browser, "This key does not exist.").await;
 }
 

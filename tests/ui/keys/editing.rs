@@ -12,7 +12,7 @@ pub(super) async fn until_changed(browser: &mut Browser, lines: &str) {
 }
 
 /// Selects a text in the editor, and types another one over it.
-async fn replace(browser: &mut Browser, old: &str, new: &str) {
+pub(super) async fn replace(browser: &mut Browser, old: &str, new: &str) {
     let old = json!(old);
     let select = format!(
         "((it, at = it.value.indexOf({old})) => at >= 0 && \
@@ -41,7 +41,7 @@ fn flags() -> String {
     format!("{{{},{rest}}}", flags.join(","))
 }
 
-async fn stored(client: &Client, key: &str) -> Bytes {
+pub(super) async fn stored(client: &Client, key: &str) -> Bytes {
     client.get(key.to_owned()).await.unwrap().entry.unwrap().value
 }
 
@@ -151,6 +151,7 @@ async fn a_conflict_in_other_lines_can_keep_both_changes() {
     replace(&mut browser, "1", "10").await;
     client.put("a", r#"{"a":1,"b":2,"c":30}"#).await.unwrap();
     press(&mut browser, "Write").await;
+    until_text(&mut browser, "Somebody else wrote it").await;
     press(&mut browser, "Keep their changes too").await;
     until_changed(&mut browser, r#"-"a": 1,|+"a": 10,"#).await;
     press(&mut browser, "Write").await;
@@ -253,44 +254,10 @@ async fn a_write_that_waits_does_not_look_like_the_last_one() {
     until_text(&mut browser, "version 3").await;
 }
 
-/// Tries random inputs against slow and simple references, and lists those that differ.
-const TRIALS: &str = r#"
-    let seed = 1;
-    const random = (below) => (seed = (seed * 48271) % 2147483647) % below;
-    const some = (parts) => Array.from({ length: random(10) }, () => parts[random(parts.length)]);
-    const longestCommon = (a, b) => a.reduce((above, x) => b.reduce((row, y, at) =>
-        [...row, x === y ? above[at] + 1 : Math.max(above[at + 1], row[at])], [0]),
-        Array(b.length + 1).fill(0)).at(-1);
-    const matched = (a, b) => {
-        const pairs = [...matchLines(a, b).entries()].filter(([, x]) => x >= 0);
-        const isRight = ([y, x], at) => a[x] === b[y] && x > (pairs[at - 1]?.[1] ?? -1);
-        return pairs.every(isRight) ? pairs.length : NaN;
-    };
-    const wrong = [];
-    for (let trial = 0; trial < 20000; trial += 1) {
-        const [a, b] = [some("abc"), some("abc")];
-        if (matched(a, b) !== longestCommon(a, b)) wrong.push([a, b]);
-        const text = some([..."{}[]:,1-\" \n\\", '"a"', '"a":', "true", "01"]).join("");
-        if (!firstMistake(text) !== parses(text)) wrong.push(text);
-    }
-    const many = Array.from({ length: 50000 }, (_, at) => `${at}`);
-    if (matched(many, many.map((line, at) => (at % 10 ? line : "x"))) !== 45000) wrong.push("many");
-    const merges = [["a x c d", "a b c y"], ["b c d", "a b c d e"], ["a x c d", "a y c d"]];
-    const lines = (words) => words.replaceAll(" ", "\n");
-    const results = merges.map(([one, other]) => merged(...["a b c d", one, other].map(lines)));
-    if (results.join() !== lines("a x c y,b c d e,")) wrong.push(results);
-    return wrong.slice(0, 5);
-"#;
-
-#[tokio::test]
-#[ignore = "needs Chromium"]
-async fn comparing_merging_and_checking_json_agree_with_references() {
-    let mut browser = Browser::start().await;
-    let modules = concat!(
-        include_str!("../../../src/server/ui/page/line-matches.js"),
-        include_str!("../../../src/server/ui/page/merge.js"),
-        include_str!("../../../src/server/ui/page/json.js"),
-    );
-    let source = modules.replace("import ", "// ").replace("export ", "");
-    assert_eq!(browser.value(&format!("(() => {{ {source} {TRIALS} }})()")).await, json!([]));
+#[test]
+#[ignore = "needs Node.js"]
+fn storing_comparing_and_merging_hold_for_random_texts() {
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ui/keys/texts.test.mjs");
+    let finished = quorate_harness::run(std::process::Command::new("node").arg(tests));
+    assert_eq!(finished.code, Some(0), "{}{}", finished.out, finished.err);
 }

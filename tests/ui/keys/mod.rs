@@ -10,6 +10,7 @@ use super::*;
 
 mod browsing;
 mod changing;
+mod conflicts;
 mod editing;
 mod folders;
 
@@ -87,6 +88,13 @@ pub(super) fn button(name: &str) -> String {
 /// Presses the button of that name as soon as it exists.
 pub(super) async fn press(browser: &mut Browser, name: &str) {
     browser.until(&format!("({}.click(), true)", button(name))).await;
+}
+
+/// Answers yes to the question with this text.
+async fn agree(browser: &mut Browser, question: &str) {
+    let asked = "document.querySelector('#question[open]').innerText";
+    browser.until(&format!("{asked}.includes({})", json!(question))).await;
+    browser.click("#question .danger").await;
 }
 
 pub(super) async fn until_shown(browser: &mut Browser, value: &str) {
@@ -168,7 +176,8 @@ async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
     editing::until_changed(&mut browser, "-10|+20|-20|+30").await;
     browser.picture("conflict").await;
     assert_eq!(client.get("config/limit").await.unwrap().entry.unwrap().value, "20");
-    press(&mut browser, "Write").await;
+    press(&mut browser, "Overwrite their value").await;
+    agree(&mut browser, "Overwrite config/limit?").await;
     browser.until(&format!("{SHOWN} === '30'")).await;
     press(&mut browser, "History").await;
     browser

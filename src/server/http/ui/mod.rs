@@ -1,5 +1,5 @@
-//! The routes of the web UI ([`crate::ui`]): its files, its websocket (`live`) and its other
-//! `requests`.
+//! The routes of the web UI ([`crate::ui`]): its files, its websocket (`live`), the lists of
+//! what clients have `held`, and its other `requests`.
 
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, Resource};
@@ -8,6 +8,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use super::{READ, at};
 
 pub(crate) mod files;
+mod held;
 mod live;
 mod requests;
 mod security_headers;
@@ -21,7 +22,7 @@ pub(super) fn routes() -> Vec<Resource> {
         at("/ui", READ).get(to_page),
         at("/ui/live", READ).get(live::live),
         at("/ui/film", READ).get(requests::replay),
-        at("/ui/held", READ).get(requests::held),
+        at("/ui/held", READ).get(held::held),
         at("/ui/rights", READ).get(requests::rights),
         at("/ui/operate", "POST, OPTIONS").post(requests::operate),
         at("/ui/do", "POST, OPTIONS").post(requests::act),

@@ -1,14 +1,12 @@
-//! The HTTP requests of the web UI: the replay, sessions, operator actions and playground commands.
+//! The HTTP requests of the web UI: the replay, operator actions and playground commands.
 
 use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use quorate_actors::messages::Holdings;
 use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::rights::shown;
-use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, LeaseOp, Op};
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::crowded;
@@ -55,49 +53,6 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
     };
     let none = || Failure::new(ErrorCode::NotFound, why);
     short_report(&client, &feed.replay(node_status, term).ok_or_else(none)?)
-}
-
-/// Lists sessions, leases and watches.
-pub(super) async fn held(
-    request: HttpRequest,
-    web: web::Data<Web>,
-    body: web::Payload,
-) -> HttpResponse {
-    let answer = held_by(&request, &web, body).await;
-    respond(answer)
-}
-
-async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    nothing(request, body).await?;
-    let client = web.client(&Head::of(request)).await?;
-    let held = web.gateway.holdings().await?;
-    // Leases and watches can reveal any key, so this needs the right to read all keys.
-    client.may(&Op::Lease(LeaseOp::List(0))).await?;
-    short_report(&client, &to_json(&held))
-}
-
-fn to_json(held: &Holdings) -> Value {
-    let sessions = held.sessions.iter().map(|holder| {
-        // Ids are strings, because JavaScript rounds numbers above 2^53.
-        json!({
-            "session": holder.session.to_string(), "token": holder.token,
-            "left_ms": holder.left_ms, "ttl_ms": holder.ttl_ms,
-        })
-    });
-    let leases = held.leases.iter().map(|(lease, all)| {
-        let keys: Vec<String> = lease.keys.iter().flatten().map(|key| shown(key)).collect();
-        json!({
-            "lease": lease.lease.to_string(), "left_ms": lease.left_ms, "ttl_ms": lease.ttl_ms,
-            "keys": keys, "more": all - keys.len() as u64,
-        })
-    });
-    let watches = held.watches.iter();
-    let watches = watches.map(|(number, keys)| json!([number, keys, held.owners.get(number)]));
-    json!({
-        "sessions": sessions.collect::<Value>(),
-        "leases": leases.collect::<Value>(),
-        "watches": watches.collect::<Value>(),
-    })
 }
 
 /// An operator's action on the page.

@@ -119,10 +119,12 @@ fn entry(group: &[&Record]) -> Entry {
         return Entry { at, text: sentence(&nodes, first.event), ..Entry::default() };
     }
     let newest = &group[group.len().saturating_sub(DETAILS)..];
+    let earlier = group.len() - newest.len();
+    let note = (earlier > 0).then(|| (0, format!("Earlier events like those below: {earlier}.")));
     Entry {
         at,
         text: format!("{} heard no leader and asked for votes, without winning.", names(&nodes)),
-        details: merge(newest, first.at).into_iter().map(detail).collect(),
+        details: note.into_iter().chain(merge(newest, first.at).into_iter().map(detail)).collect(),
         ..Entry::default()
     }
 }

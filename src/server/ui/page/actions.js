@@ -1,6 +1,9 @@
 // The playground's buttons for the node or link that is selected on the ring.
 
+import { leaderOf } from "./cluster.js";
 import { element } from "./draw.js";
+import { notify } from "./notice.js";
+import { ask } from "./question.js";
 
 /** The label and command of each action on a node. @type {[string, (node: string) => string][]} */
 const ACTIONS = [
@@ -16,9 +19,16 @@ const ACTIONS = [
   ["Remove", (node) => `remove ${node}`],
 ];
 
+/** What the commands do that cannot be undone. @type {Record<string, string[]>} */
+const QUESTIONS = {
+  wipe: ["Erase the disk of NODE?", "Erase it", "It then joins as a new member."],
+  remove: ["Remove NODE from the cluster for good?", "Remove it", "Its process ends."],
+};
+
 export class Actions {
-  /** @param {(command: string) => void} send */
-  constructor(send) {
+  /** @param {import("./main.js").Scene} scene @param {(command: string) => Promise<void>} send */
+  constructor(scene, send) {
+    this.scene = scene;
     this.send = send;
     this.row = element("div", { class: "tools actions", role: "group", tabindex: -1 });
     /** The selected element of the ring. @type {SVGElement | undefined} */
@@ -73,14 +83,47 @@ export class Actions {
     this.row.classList.toggle("selected", Boolean(this.selected));
     if (this.selected)
       this.row.append(element("button", { class: "close", click: () => this.close() }, "Close"));
+    this.update();
+  }
+
+  /** Disables the buttons that cannot work now. They stay, so that the others do not move. */
+  update() {
+    for (const button of this.row.querySelectorAll("button")) {
+      button.disabled = Boolean(button.title) && !this.canWork(button.title);
+    }
+  }
+
+  /** @param {string} command */
+  canWork(command) {
+    const { faults, members } = this.scene;
+    const [verb, node] = command.split(" ");
+    const running = faults?.running ?? [];
+    if (node === "leader") return running.length > 0;
+    const id = Number(node.slice(1));
+    const runs = running.includes(id);
+    if (verb === "kill" || verb === "pause") return runs;
+    const isMember = members.some((member) => member.id === id);
+    return verb === "start" ? isMember && !runs : isMember || runs;
+  }
+
+  /** Asks first if it cannot be undone. The leader may change meanwhile. @param {string} command */
+  async run(command) {
+    const [verb, target] = command.split(" ");
+    if (!QUESTIONS[verb]) return this.send(command);
+    const leader = leaderOf(this.scene);
+    if (target === "leader" && !leader) return notify("No node leads now.", "bad");
+    const node = target === "leader" ? `n${leader}` : target;
+    const [question, label, effect] = QUESTIONS[verb];
+    if (!(await ask(question.replace("NODE", node), label, effect))) return;
+    await this.send(`${verb} ${node}`);
   }
 
   /** @param {string} label @param {string} command */
   button(label, command) {
     const click = () => {
-      this.send(command);
       // On a small screen the buttons cover the ring, which is about to show the effect.
       if (getComputedStyle(this.row).position === "fixed") this.close();
+      return this.run(command);
     };
     return element("button", { title: command, click }, label);
   }

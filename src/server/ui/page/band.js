@@ -11,7 +11,7 @@ const STATES = new Map([
   ["follows", "follows"],
   ["asks", "asks for votes"],
   ["waits", "has no leader"],
-  ["away", "away"],
+  ["away", "out of reach"],
   ["unknown", "not known"],
 ]);
 /** The possible lengths of a band, in seconds. The shortest that fits all known data is used. */

@@ -1,8 +1,10 @@
 // The Clients view: who uses the cluster, the busiest keys, and the slowest requests.
 
-import { counted, element } from "./draw.js";
+import { counted, countOf, element } from "./draw.js";
 import { notLoaded } from "./key-parts.js";
-import { notify } from "./notice.js";
+import { operate } from "./operate.js";
+import { searchField } from "./paging.js";
+import { ask } from "./question.js";
 import { table } from "./tables.js";
 import { mayOperate } from "./token.js";
 
@@ -32,8 +34,8 @@ const ORDERS = [
 ];
 /** How many clients are listed until the user asks for all, so that the keys stay in sight. */
 const FIRST_CLIENTS = 8;
-/** The most rows of the other tables. */
-const ROWS = 8;
+/** A node counts no more leases for one client. */
+const MOST_LEASES = 1000;
 
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 2 });
 
@@ -49,99 +51,114 @@ const inWords = ({ operation, key, is_prefix: isPrefix }) =>
 
 export class Clients {
   #order = "share";
+  #find = "";
   #showsAll = false;
-  /** The node whose answer the view waits for, if any. */
-  #askedHost = "";
-  /** The connection whose Close button was pressed down. The rows may move before the release. */
-  #aimedAt = "";
-  /** @type {Top | undefined} */
+  /** The request whose answer the view waits for, if any. */
+  #asked = "";
+  /** @type {Top | Error | undefined} */
   #top;
 
-  /**
-   * @param {import("./nodes.js").Nodes} nodes
-   * @param {HTMLElement} view
-   * @param {(drawn: Element) => void} put
-   */
-  constructor(nodes, view, put) {
+  /** @param {import("./nodes.js").Nodes} nodes @param {() => void} redraw */
+  constructor(nodes, redraw) {
     this.nodes = nodes;
-    this.put = put;
-    // Listen on the view, because a redraw keeps the old elements with their old listeners.
-    view.addEventListener("pointerdown", (event) => (this.#aimedAt = dataOf(event).close ?? ""));
-    view.addEventListener("click", (event) => this.#click(event));
+    this.redraw = redraw;
   }
 
-  /** Fetches the report and draws it. It does not wait for a node that the page has left. */
+  /** Fetches the report. It does not wait for a node that the page has left. */
   async update() {
-    const { host } = this.nodes;
-    if (this.#askedHost === host) return;
-    this.#askedHost = host;
-    const answer = await this.nodes.json(`/v1/top?sort=${this.#order}`).catch((error) => error);
-    if (this.#askedHost !== host) return;
-    this.#askedHost = "";
-    if (answer instanceof Error) return this.put(notLoaded("the clients", answer));
+    const find = this.#find && `&find=${encodeURIComponent(this.#find)}`;
+    const path = `/v1/top?sort=${this.#order}${find}`;
+    const asked = this.nodes.host + path;
+    if (this.#asked === asked) return;
+    this.#asked = asked;
+    const answer = await this.nodes.json(path).catch((error) => error);
+    if (this.#asked !== asked) return;
+    this.#asked = "";
     this.#top = answer;
-    this.#draw();
+    this.redraw();
   }
 
-  /** @param {MouseEvent} event */
-  #click(event) {
-    const { order, all, close } = dataOf(event);
-    if (close) this.#close((event.detail > 0 && this.#aimedAt) || close);
-    if (all) this.#showsAll = !this.#showsAll;
-    if (order) this.#order = order;
-    if (all || order) this.#draw();
-    if (order) this.update();
-  }
-
-  /** @param {string} name */
-  async #close(name) {
-    const program = this.#top?.clients.find((it) => nameOf(it) === name)?.program || "Its program";
-    if (!confirm(`Close the connection ${name}? ${program} may connect again.`)) return;
-    try {
-      await this.nodes.json(`/v1/top/close?client=${encodeURIComponent(name)}`, { method: "POST" });
-      notify(`Closed ${name}.`);
-    } catch (error) {
-      notify(String(/** @type {Error} */ (error).message), "bad");
-    }
-  }
-
-  #draw() {
+  draw() {
     const top = this.#top;
-    if (!top) return;
-    const sorters = ORDERS.map(([order, label]) =>
-      element("button", { "data-order": order, "aria-pressed": `${order === this.#order}` }, label),
-    );
+    if (!top) return element("p", { class: "soft none" }, "Asking all nodes…");
+    if (top instanceof Error) return notLoaded("the clients", top);
     const shown = this.#showsAll ? top.clients : top.clients.slice(0, FIRST_CLIENTS);
-    this.put(
+    const rows = shown.map((client) => [...clientRow(client), this.#drawConnection(client)]);
+    return element(
+      "section",
+      { class: "clients" },
+      element("h2", {}, "Clients", element("small", {}, summary(top.total))),
+      element("div", {}, ...caveats(top), ...top.programs.map(drawProgram)),
+      this.#drawTools(),
+      element("div", { class: "list" }, table(HEADS, rows, shown.map(nameOf))),
+      this.#drawMore(top),
       element(
-        "section",
-        { class: "clients" },
-        element("h2", {}, "Clients", element("small", {}, summary(top.total))),
-        element("div", {}, ...caveats(top), ...top.programs.map(drawProgram)),
-        element("div", { class: "tools", role: "group", "aria-label": "Sort by" }, ...sorters),
-        element("div", { class: "list" }, table(HEADS, shown.map(clientRow))),
-        more(top, this.#showsAll),
-        element(
-          "div",
-          { class: "pair" },
-          busy("Busiest keys", "key", top.keys, ""),
-          busy("Busiest prefixes", "prefix", top.prefixes, "*"),
-        ),
-        slowest(top.slowest),
+        "div",
+        { class: "pair" },
+        busy("Busiest keys", "key", top.keys, ""),
+        busy("Busiest prefixes", "prefix", top.prefixes, "*"),
       ),
+      slowest(top.slowest),
     );
+  }
+
+  #drawTools() {
+    const sorters = ORDERS.map(([order, label]) => {
+      const click = () => {
+        this.#order = order;
+        this.redraw();
+        this.update();
+      };
+      return element("button", { "aria-pressed": `${order === this.#order}`, click }, label);
+    });
+    const search = searchField("Search by address, program or user", this.#find, (text) => {
+      this.#find = text;
+      this.update();
+    });
+    const attributes = { class: "tools", role: "group", "aria-label": "Sort and search" };
+    return element("div", attributes, ...sorters, search);
+  }
+
+  /** @param {Top} top */
+  #drawMore({ clients, more_clients: unlisted }) {
+    const line = element("p", { class: "soft more" });
+    if (clients.length <= FIRST_CLIENTS) return line;
+    const hidden = counted(clients.length - FIRST_CLIENTS);
+    const label = this.#showsAll ? "Show fewer" : `Show ${hidden} more`;
+    const click = () => {
+      this.#showsAll = !this.#showsAll;
+      this.redraw();
+    };
+    line.append(element("button", { "data-id": "all", click }, label));
+    if (unlisted > 0) line.append(` The search finds the other ${counted(unlisted)}.`);
+    return line;
+  }
+
+  /** @param {Client} client */
+  #drawConnection(client) {
+    if (client.connections === 0) return `${counted(client.closed_connections)} closed`;
+    if (!mayOperate()) return "open";
+    const name = nameOf(client);
+    const click = () => this.#close(name, client.program || "Its program");
+    return element("button", { "data-id": name, "aria-label": `Close ${name}`, click }, "Close");
+  }
+
+  /** @param {string} name @param {string} program */
+  async #close(name, program) {
+    const effect = `Its watches end. Its sessions and leases stay. ${program} may connect again.`;
+    if (!(await ask(`Close the connection ${name}?`, "Close it", effect))) return;
+    await operate(`close ${name}`, async () => {
+      const path = `/v1/top/close?client=${encodeURIComponent(name)}`;
+      const { closed } = await this.nodes.json(path, { method: "POST" });
+      return [`Closed ${closed}.`];
+    });
   }
 }
 
-/** The data of the button that an event is for. @param {Event} event @returns {DOMStringMap} */
-const dataOf = ({ target }) =>
-  /** @type {HTMLElement | null} */ (/** @type {Element} */ (target).closest(".clients button"))
-    ?.dataset ?? {};
-
 /** @param {Rates} total */
 const summary = (total) =>
-  `${counted(total.connections)} connections, ${rate(total.requests_per_s)} requests a second, ` +
-  `${counted(total.watches)} watches`;
+  `${countOf(total.connections, "connection")}, ${rate(total.requests_per_s)} requests/s, ` +
+  countOf(total.watches, "watch", "watches");
 
 /** Says what is missing from the report. @param {Top} top */
 function caveats({ nodes, is_limited: isLimited }) {
@@ -155,12 +172,12 @@ function caveats({ nodes, is_limited: isLimited }) {
 
 /** Draws a program that stands out only when its connections are added up. @param {Client} sum */
 function drawProgram(sum) {
-  const connections = counted(sum.connections + sum.closed_connections);
+  const connections = countOf(sum.connections + sum.closed_connections, "connection");
   return element(
     "p",
     { class: "program" },
     element("bdi", {}, sum.program || "A program without a name"),
-    ` at ${sum.address}${sum.user && `, as ${sum.user}`}, with ${connections} connections: `,
+    ` at ${sum.address}${sum.user && `, as ${sum.user}`}, with ${connections}: `,
     element("mark", {}, sum.remark ?? ""),
     sum.mostly ? ` Mostly ${inWords(sum.mostly)}` : "",
   );
@@ -191,18 +208,9 @@ function clientRow(client) {
     cell(client.sent_bytes_per_s, SHORT.format),
     cell(client.new_keys_per_s),
     cell(client.watches),
-    cell(client.leases),
+    cell(client.leases) + (client.leases >= MOST_LEASES ? "+" : ""),
     cell(client.waiting_ms_per_s),
-    connection(client),
   ];
-}
-
-/** @param {Client} client */
-function connection(client) {
-  if (client.connections === 0) return `${counted(client.closed_connections)} closed`;
-  if (!mayOperate()) return "open";
-  const name = nameOf(client);
-  return element("button", { "data-close": name, "aria-label": `Close ${name}` }, "Close");
 }
 
 /** @param {Who} who @param {string} [details] */
@@ -210,16 +218,6 @@ function drawWho(who, details) {
   const small = element("small", {}, nameOf(who) + (details ? `, ${details}` : ""));
   const program = element("bdi", { title: who.program }, who.program || "no name");
   return element("div", {}, program, small);
-}
-
-/** @param {Top} top @param {boolean} showsAll */
-function more({ clients, more_clients: unlisted }, showsAll) {
-  const line = element("p", { class: "soft more" });
-  if (clients.length <= FIRST_CLIENTS) return line;
-  const label = showsAll ? "Show fewer" : `Show ${counted(clients.length - FIRST_CLIENTS)} more`;
-  line.append(element("button", { "data-all": "all" }, label));
-  if (unlisted > 0) line.append(` Another ${counted(unlisted)} are not listed.`);
-  return line;
 }
 
 /**
@@ -230,7 +228,7 @@ function more({ clients, more_clients: unlisted }, showsAll) {
  */
 function part(title, what, heads, rows) {
   const none = element("p", { class: "soft none" }, "None.");
-  const shown = rows.length > 0 ? table(heads, rows.slice(0, ROWS)) : none;
+  const shown = rows.length > 0 ? table(heads, rows) : none;
   return element("section", {}, element("h2", {}, title, element("small", {}, what)), shown);
 }
 
@@ -242,7 +240,8 @@ function busy(title, head, all, star) {
     cell(row.writes_per_s),
     drawWho(row.client),
   ]);
-  return part(title, "from samples", [head, "reads/s", "writes/s", "top client"], rows);
+  const heads = [head, "reads/s", "writes/s", "top client"];
+  return part(title, "the top 20, from samples", heads, rows);
 }
 
 /** @param {Slow[]} all */
@@ -253,5 +252,6 @@ function slowest(all) {
     `${row.ago_s} s ago`,
     drawWho(row.client),
   ]);
-  return part("Slowest requests", "of the last minute", ["request", "took", "when", "by"], rows);
+  const heads = ["request", "took", "when", "by"];
+  return part("Slowest requests", "the top 20 of the last minute", heads, rows);
 }

@@ -11,8 +11,15 @@ import { drawFacts } from "./timeline.js";
 /** @typedef {import("./main.js").Member} Member */
 
 const CELLS = 14;
+const STOPPED = { away: "stopped", down: true, vouched: false };
 /** @type {Record<string, string>} */
 const DISK_SIGNS = { slow: "slow disk", full: "full disk", hangs: "disk hangs" };
+
+/** The id of the node that leads and answers, if any. @param {Scene} scene */
+export function leaderOf({ nodes }) {
+  const [id] = Object.entries(nodes).find(([, it]) => it.role === "leader" && !it.away) ?? [];
+  return id === undefined ? undefined : Number(id);
+}
 
 /**
  * Returns each node as the leader's report describes it. The nodes report at slightly different
@@ -25,7 +32,7 @@ export function together(scene) {
   const nodes = Object.entries(scene.nodes).map(([id, node]) => [
     Number(id),
     // When the playground stops the last node, no node is left to report that.
-    isStopped(scene.faults, Number(id)) ? { ...node, away: "stopped", vouched: false } : node,
+    isStopped(scene.faults, Number(id)) ? { ...node, ...STOPPED } : node,
   ]);
   const leader = nodes.find(([, node]) => node.role === "leader" && !node.away)?.[1];
   if (!leader) return nodes;
@@ -73,8 +80,8 @@ function ring(scene) {
     id: node.id,
     role: node.role ?? "unknown",
     term: node.term ?? 0,
-    gone: Boolean(node.away) && !node.vouched,
-    silent: Boolean(node.silent || node.vouched),
+    gone: Boolean(node.down) && !node.vouched,
+    silent: Boolean(node.silent || node.away),
     signs: signsOf(scene, node),
     timer: 1 - (node.heard ?? 0) / Math.max(1, scene.timeout),
     notes:
@@ -104,7 +111,7 @@ function ring(scene) {
   const messages = scene.newest.flatMap(([, node, what, , , other]) =>
     messagesOf(
       { what, nodes: [node], other },
-      members.filter((member) => !member.gone).map((member) => member.id),
+      nodes.filter((it) => !it.away || it.vouched).map((it) => it.id),
     ),
   );
   const label = leader

@@ -1,12 +1,11 @@
 // Draws the difference between two values by lines, in the form in which they are shown.
 
-import { sameBytes } from "./client/wire.js";
 import { counted, countOf, element } from "./draw.js";
 import { button, heading } from "./key-parts.js";
 import { isSecret } from "./kubernetes.js";
 import { matchLines, partnersOf } from "./line-matches.js";
 import { folded } from "./value-box.js";
-import { isHex, laidOut, valueText } from "./values.js";
+import { comparedTexts, isHex, valueText } from "./values.js";
 
 /**
  * @typedef {object} Row
@@ -45,17 +44,13 @@ export function comparison(key, before, after, form, title) {
     return element("p", { class: "soft" }, "This value is too large to compare.");
   }
   const asHex = values.some((value) => isHex(value, form));
-  const textsIn = (/** @type {string} */ chosen) =>
-    [before, after].map((value) => value && laidOut(value, chosen));
-  let texts = textsIn(asHex ? "hex" : form);
-  // Indenting hides a change of the spaces.
-  if (texts[0] === texts[1] && before && after && !sameBytes(before, after))
-    texts = textsIn("text");
+  const { texts, note } = comparedTexts(before, after, asHex ? "hex" : form);
   const rows = rowsOf(texts);
+  const words = note ? `${summary(rows)}; ${note}` : summary(rows);
   const drawn = element(
     "div",
     { class: asHex ? "comparison hex" : "comparison" },
-    title ? heading(title, summary(rows)) : element("p", { class: "soft" }, summary(rows)),
+    title ? heading(title, words) : element("p", { class: "soft" }, words),
     element("div", { class: "lines" }, ...drawRows(rows, (row) => row.isWanted)),
   );
   drawn.style.setProperty("--digits", String(String(rows.length).length));

@@ -1,17 +1,15 @@
 // A value as the editor shows it, and the way back to its bytes. A text area knows only one line
 // ending, and JSON is shown indented. Lines that the user has not changed keep their bytes.
 
-import { BOM, compacted, indentedLines, isJson, separatorsOf } from "./json.js";
+import { JsonLayout } from "./json-layout.js";
+import { BOM, indented, isJson } from "./json.js";
 import { matchLines, partnersOf } from "./line-matches.js";
 import { isIndented } from "./values.js";
 
+const ENDINGS = /\r\n?|\n/g;
+
 export class EditableText {
-  /** @type {string[]} */
-  #lines;
-  /** How each line is stored. @type {string[]} */
-  #sources;
-  /** What is stored after each line, except the last. @type {string[]} */
-  #gaps;
+  /** What is stored before and after the text that the editor shows. */
   #head;
   #tail = "";
 
@@ -20,61 +18,40 @@ export class EditableText {
     this.stored = stored;
     this.isIndented = isIndented(stored, form);
     if (this.isIndented) {
-      const lines = indentedLines(stored);
-      this.#lines = lines.map(({ text }) => text);
-      this.#sources = lines.map(({ start, end }) => stored.slice(start, end));
-      this.#gaps = lines.slice(1).map(({ start }, at) => stored.slice(lines[at].end, start));
-      this.#head = stored.slice(0, lines[0].start);
-      this.#tail = stored.slice(lines[lines.length - 1].end);
+      this.#head = stored.slice(0, stored.length - stored.trimStart().length);
+      this.#tail = stored.slice(stored.trimEnd().length);
+      this.shown = indented(stored);
     } else {
       this.#head = stored.startsWith(BOM) ? BOM : "";
-      this.#lines = this.#sources = stored.slice(this.#head.length).split(/\r\n?|\n/);
-      this.#gaps = stored.match(/\r\n?|\n/g) ?? [];
+      this.shown = stored.slice(this.#head.length).replace(ENDINGS, "\n");
     }
-    this.shown = this.#lines.join("\n");
   }
 
   /** What to store for the text in the editor. @param {string} typed */
   toStore(typed) {
     if (typed === this.shown) return this.stored;
-    // Without its lines, broken JSON would be hard to mend.
-    if (this.isIndented && !isJson(typed)) return this.#head + typed + this.#tail;
-    const lines = typed.split("\n");
-    const matches = matchLines(this.#lines, lines);
-    const partners = partnersOf(matches, this.#lines.length);
-    const stored = this.isIndented
-      ? this.#asJson(lines, matches, partners)
-      : this.#asLines(lines, partners);
-    return this.#head + stored + this.#tail;
+    return this.#head + (this.isIndented ? this.#asJson(typed) : this.#asLines(typed)) + this.#tail;
   }
 
-  /**
-   * A new line ends like the one before it.
-   * @param {string[]} lines
-   * @param {Int32Array} partners
-   */
-  #asLines(lines, partners) {
-    let gap = this.#gaps[0] ?? "\n";
+  /** A new line ends like the one before it. @param {string} typed */
+  #asLines(typed) {
+    const [old, lines] = [this.shown.split("\n"), typed.split("\n")];
+    const partners = partnersOf(matchLines(old, lines), old.length);
+    const endings = this.stored.match(ENDINGS) ?? [];
+    let ending = endings[0] ?? "\n";
     const ended = lines.map((line, at) => {
-      const isAfterCr = gap === "\r";
-      gap = this.#gaps[partners[at]] ?? gap;
+      const isAfterCr = ending === "\r";
+      ending = endings[partners[at]] ?? ending;
       // CR and LF must not meet, or they would count as one ending.
-      if (isAfterCr && line === "" && gap === "\n" && at > 0) gap = "\r";
-      return at === lines.length - 1 ? line : line + gap;
+      if (isAfterCr && line === "" && ending === "\n" && at > 0) ending = "\r";
+      return at === lines.length - 1 ? line : line + ending;
     });
     return ended.join("");
   }
 
-  /** @param {string[]} lines @param {Int32Array} matches @param {Int32Array} partners */
-  #asJson(lines, matches, partners) {
-    const separators = separatorsOf(this.stored);
-    const spaced = lines.map((line, at) => {
-      const source = this.#sources[matches[at]] ?? compacted(line, separators).trimEnd();
-      const hasComma = source.endsWith(",");
-      const isAlike = source && this.#sources[partners[at]]?.endsWith(",") === hasComma;
-      const usual = hasComma ? separators[","].slice(1) : "";
-      return source + (isAlike ? (this.#gaps[partners[at]] ?? "") : usual);
-    });
-    return spaced.join("").trimEnd();
+  /** @param {string} typed */
+  #asJson(typed) {
+    // Without its lines, broken JSON would be hard to mend.
+    return isJson(typed) ? new JsonLayout(this.stored.trim()).apply(typed.trim()) : typed;
   }
 }

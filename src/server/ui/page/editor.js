@@ -1,32 +1,30 @@
 // The form that edits a key, and shows what a write would change. It writes only if the key has
-// not changed since it was read.
+// not changed since it was read. Only the conflict's own button replaces anything else.
 
 import { asBytes, sameBytes } from "./client/wire.js";
 import { CodeBox } from "./code-box.js";
 import { comparison } from "./comparison.js";
-import { drafts, setDraft } from "./drafts.js";
+import { askToOverwrite, ConflictBar } from "./conflict-bar.js";
+import { drafts, restored, saved, setDraft } from "./drafts.js";
 import { countOf, element } from "./draw.js";
 import { EditableText } from "./editable-text.js";
 import { uploadButton } from "./files.js";
-import { described, firstMistake, isJson, looksLikeJson } from "./json.js";
-import { decoded, encoded } from "./key-address.js";
+import { inspected, isJson } from "./json.js";
+import { encoded } from "./key-address.js";
 import { button, errorLine, heading, tools } from "./key-parts.js";
 import { Conflict } from "./key-store.js";
 import { isSecret } from "./kubernetes.js";
-import { merged } from "./merge.js";
+import { mergedValues } from "./merge.js";
+import { ask } from "./question.js";
 import { folded } from "./value-box.js";
 import { asText, keyName, valueText } from "./values.js";
 
-/** @typedef {import("./client/wire.js").Entry} Entry */
 /** @typedef {import("./files.js").Upload} Upload */
 /** @typedef {import("./key-store.js").Seen} Seen */
 
 /** How long typing must pause before the text is checked and compared. A long text waits longer. */
 const PAUSE_MS = 200;
 const CHARACTERS_PER_MS = 2000;
-
-/** @param {Seen} seen */
-const forDraft = ({ modRevision, value }) => ({ modRevision, value: encoded(value) });
 
 export class Editor {
   #name = /** @type {HTMLInputElement} */ (
@@ -47,15 +45,19 @@ export class Editor {
   #box;
   /** A file that is written instead of the text. @type {Upload | undefined} */
   #upload;
-  /** The last conflict on screen. @type {{key: Uint8Array, current: Entry | null} | undefined} */
-  #conflict;
+  /** What the last write found instead. @type {import("./drafts.js").Clash | undefined} */
+  #clash;
+  #bar = new ConflictBar(
+    () => this.#merge(),
+    () => this.#check(() => this.#overwrite()),
+  );
   #isWriting = false;
   #timer = 0;
   #source = element("div", { class: "source" });
   #verdict = element("span", { id: "verdict", class: "soft" });
   #changes = element("section", { class: "preview", "aria-label": "Changes", tabindex: 0 });
   #problem = element("div", { class: "problem" });
-  #writeButton = button("Write", () => this.#check(), {
+  #writeButton = button("Write", () => this.#check(() => this.#write(this.#seen)), {
     class: "first",
     title: "Ctrl+Enter",
     "aria-keyshortcuts": "Control+Enter Meta+Enter",
@@ -73,14 +75,15 @@ export class Editor {
     this.key = key;
     this.id = key ? encoded(key) : "";
     const draft = drafts.get(this.id);
-    this.#seenInDraft = draft ? draft.seen : entry && forDraft(entry);
-    this.#seen = draft ? draft.seen && { ...draft.seen, value: decoded(draft.seen.value) } : entry;
+    this.#seenInDraft = draft ? draft.seen : saved(entry);
+    this.#seen = draft ? restored(draft.seen) : entry;
+    this.#clash = draft?.clash;
     // A hex dump cannot be edited.
     this.#form = (draft ?? keys.place).form.replace("hex", "text");
     this.#original = new EditableText((this.#seen && asText(this.#seen.value)) ?? "", this.#form);
     this.#wasJson = isJson(this.#original.stored);
     this.folder = asText(keys.place.folder) ?? "";
-    this.#name.value = draft?.name ?? this.folder;
+    this.#name.value = draft?.name || this.folder;
     this.#box = new CodeBox(draft?.text ?? this.#original.shown, this.#wasJson);
     this.#box.area.setAttribute("aria-describedby", "verdict");
     this.element = this.#draw();
@@ -90,6 +93,15 @@ export class Editor {
   focus() {
     if (!this.key) this.#name.focus();
     else (this.#upload ? this.#changes : this.#box.area).focus();
+  }
+
+  /** Goes on from the user's own change, and keeps the text. */
+  follow(/** @type {import("./key-store.js").Change} */ { key, before, after }) {
+    if (encoded(key) !== this.id || this.#seen?.modRevision !== before?.modRevision) return;
+    this.#seen = after;
+    this.#seenInDraft = saved(after);
+    this.#clash = undefined;
+    this.#review();
   }
 
   #draw() {
@@ -103,6 +115,7 @@ export class Editor {
       ...title,
       this.#source,
       this.#changes,
+      this.#bar.element,
       this.#problem,
       tools(
         this.#writeButton,
@@ -149,15 +162,16 @@ export class Editor {
     return this.#box.text !== this.#original.shown;
   }
 
-  /** What a write may replace: after a conflict, the value that the user has seen in it. */
-  get #replaced() {
-    const conflict = this.#conflict;
-    return conflict && sameBytes(conflict.key, this.#key) ? conflict.current : this.#seen;
+  /** The conflict that is not settled yet. A new key escapes it by another name. */
+  get #conflict() {
+    const [clash, key] = [this.#clash, this.#key];
+    if (clash?.id !== encoded(key)) return undefined;
+    return { key, current: restored(clash.current), cause: clash.cause };
   }
 
   /** @param {KeyboardEvent} event */
   #onKey(event) {
-    if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey) || event.repeat) return;
+    if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey)) return;
     event.preventDefault();
     this.#writeButton.click();
   }
@@ -172,20 +186,15 @@ export class Editor {
   }
 
   #keep() {
-    const name = this.#name.value;
+    const name = this.key || this.#name.value === this.folder ? "" : this.#name.value;
     const draft = { name, text: this.#box.text, form: this.#form, seen: this.#seenInDraft };
-    setDraft(this.id, this.#isTyped || (!this.key && name !== this.folder) ? draft : undefined);
+    setDraft(this.id, this.#isTyped || name ? { ...draft, clash: this.#clash } : undefined);
   }
 
-  /** Checks the new value as JSON, if it is meant to be that. */
   #inspect() {
-    const typed = this.#upload ? (asText(this.#upload.bytes) ?? "") : this.#box.text;
-    const text = this.#upload ? typed.replace(/^\uFEFF/, "") : typed;
+    const text = this.#upload ? asText(this.#upload.bytes)?.replace(/^\uFEFF/, "") : this.#box.text;
     const mustBeJson = this.#seen ? this.#wasJson : asText(this.#key)?.endsWith(".json");
-    const isMeant = mustBeJson || looksLikeJson(text);
-    const mistake = isMeant ? firstMistake(text) : undefined;
-    const words = mistake ? `Not valid JSON at ${described(text, mistake)}.` : "";
-    return { mustBeJson, isMeant, mistake, words };
+    return { mustBeJson, ...inspected(text ?? "", Boolean(mustBeJson)) };
   }
 
   #review() {
@@ -196,66 +205,90 @@ export class Editor {
     this.#verdict.textContent = words || (isMeant ? valid : "");
     this.#verdict.className = mistake ? "bad" : "soft";
     this.#box.decorate(isMeant, mistake?.at);
-    const replaced = this.#replaced;
-    const isCompared = this.#upload || (replaced && (this.#isTyped || replaced !== this.#seen));
-    this.#changes.hidden = !isCompared;
-    if (!isCompared) return this.#changes.replaceChildren();
+    const [conflict, value] = [this.#conflict, this.#value];
+    const current = conflict?.current;
+    const isSame = Boolean(current && sameBytes(current.value, value));
+    this.#bar.show(conflict && { ...conflict, isSame, merge: this.#merged(current) });
+    this.#compare(conflict ? conflict.current : this.#seen, value);
+  }
+
+  /** @param {Seen | null} replaced @param {Uint8Array} value what a write sends */
+  #compare(replaced, value) {
     const seen = this.#seen;
-    const compare = (
-      /** @type {(Uint8Array | undefined)[]} */ [before, after],
-      /** @type {string} */ title,
-    ) => comparison(this.#key, before, after, this.#form, title);
+    const isChanged = replaced && (this.#isTyped || !sameBytes(replaced.value, value));
     const isConflict = replaced && seen && replaced !== seen;
+    this.#changes.hidden = !this.#upload && !isChanged && !isConflict;
+    if (this.#changes.hidden) return this.#changes.replaceChildren();
+    const [key, form] = [this.#key, this.#form];
     this.#changes.classList.toggle("conflict", Boolean(isConflict));
     this.#changes.replaceChildren(
-      isConflict ? compare([seen.value, replaced.value], "What they changed") : "",
-      compare([replaced?.value, this.#value], "What your write changes"),
+      isConflict ? comparison(key, seen.value, replaced.value, form, "What they changed") : "",
+      comparison(key, replaced?.value, value, form, "What your write changes"),
     );
   }
 
-  #cancel() {
-    if (this.#isTyped && !confirm("Discard the text that you typed?")) return;
+  async #cancel() {
+    const name = this.key ? keyName(this.key) : "a new key";
+    if (this.#isTyped && !(await ask(["Discard your text for ", name, "?"], "Discard it"))) return;
     setDraft(this.id, undefined);
     this.keys.go({ pane: "value" });
   }
 
-  /** Asks before it writes broken JSON. */
-  async #check() {
-    const { mustBeJson, mistake, words } = this.#inspect();
-    if (!mustBeJson || !mistake) return this.#write();
+  /** Asks before it lets `write` store broken JSON. @param {() => Promise<void>} write */
+  async #check(write) {
     this.#review();
+    if (!this.key && [this.folder, ""].includes(this.#name.value)) {
+      this.#report(errorLine(new Error("Give the key a name.")));
+      return this.#name.focus();
+    }
+    const { mustBeJson, mistake, words } = this.#inspect();
+    if (!mustBeJson || !mistake) return write();
     const show = () => {
       this.#source.querySelector("details")?.setAttribute("open", "");
       this.#box.goTo(mistake.at);
     };
-    this.#problem.replaceChildren(
+    if (!this.#upload && this.#box.area.checkVisibility()) show();
+    this.#report(
       element(
         "div",
         { class: "keybar question" },
         element("span", { role: "alert" }, `Nothing was written. ${words}`),
         this.#upload ? "" : button("Show the place", show),
-        button("Write anyway", () => this.#write()),
+        button("Write anyway", write),
       ),
     );
-    if (!this.#upload && this.#box.area.checkVisibility()) show();
   }
 
-  async #write() {
+  /** @param {HTMLElement} problem */
+  #report(problem) {
+    this.#problem.replaceChildren(problem);
+    problem.scrollIntoView({ block: "nearest" });
+  }
+
+  async #overwrite() {
+    const conflict = this.#conflict;
+    if (conflict && (await askToOverwrite(conflict))) await this.#write(conflict.current);
+  }
+
+  /** @param {Seen | null} replaced nothing is written unless the key is still like this */
+  async #write(replaced) {
     if (this.#isWriting) return;
     this.#keep();
-    const draft = drafts.get(this.id);
+    const [key, draft] = [this.#key, drafts.get(this.id)];
+    const { changes, store } = this.keys;
     if (this.#problem.contains(document.activeElement)) this.#writeButton.focus();
     this.#problem.replaceChildren();
     this.#setWriting(true);
     try {
-      const change = await this.#send(this.#key);
+      const writing = store.change(key, replaced, { value: this.#value });
+      const change = await changes.during(["Writing ", keyName(key)], writing);
       if (drafts.get(this.id) === draft) setDraft(this.id, undefined);
-      this.keys.changes.add(change.before ? "Wrote" : "Created", change);
-      if (this.element.isConnected) this.keys.openKey(change.key);
+      if (this.element.isConnected) this.keys.openKey(key);
+      changes.add(change.before ? "Wrote" : "Created", change);
     } catch (error) {
-      if (!this.element.isConnected) this.keys.changes.fail(error);
-      else this.#problem.replaceChildren(errorLine(this.#explained(error)), this.#offerMerge());
-      this.#review();
+      if (error instanceof Conflict) this.#onConflict(key, error);
+      if (!this.element.isConnected) changes.fail(error, key);
+      else if (!(error instanceof Conflict)) this.#report(errorLine(error));
     } finally {
       this.#setWriting(false);
     }
@@ -269,47 +302,30 @@ export class Editor {
     this.#writeButton.textContent = isWriting ? "Writing…" : "Write";
   }
 
-  /** @param {Uint8Array} key */
-  async #send(key) {
-    if (key.length === 0) {
-      this.#name.focus();
-      throw new Error("Give the key a name.");
-    }
-    const { changes, store } = this.keys;
-    const writing = store.change(key, this.#replaced, { value: this.#value });
-    try {
-      return await changes.during(["Writing ", keyName(key)], writing);
-    } catch (error) {
-      if (error instanceof Conflict) this.#conflict = { key, current: error.current };
-      throw error;
-    }
+  /** @param {Uint8Array} key @param {Conflict} conflict */
+  #onConflict(key, { current, what }) {
+    const cause = current && !this.key ? "This key exists already." : what;
+    this.#clash = { id: encoded(key), current: saved(current), cause };
+    // The user may have left the editor, and finds the conflict again with the draft.
+    const draft = drafts.get(this.id);
+    if (draft) setDraft(this.id, { ...draft, clash: this.#clash });
+    this.#review();
+    this.#bar.element.scrollIntoView({ block: "nearest" });
   }
 
-  /** A button that goes on from the current value, if the two edits do not touch. */
-  #offerMerge() {
-    const { current } = this.#conflict ?? {};
-    const stored = current && this.#seen && !this.#upload ? asText(current.value) : undefined;
-    if (!current || stored === undefined || !this.#isTyped) return "";
-    const theirs = new EditableText(stored, this.#form).shown;
-    const combine = () => merged(this.#original.shown, this.#box.text, theirs);
-    const merge = () => {
-      const text = combine();
-      const overlap = new Error("You have now changed the same lines.");
-      if (text === undefined) return this.#problem.replaceChildren(errorLine(overlap));
-      setDraft(this.id, { name: "", text, form: this.#form, seen: forDraft(current) });
-      this.keys.edit(null);
-    };
-    const isUseful = ![undefined, theirs, this.#box.text].includes(combine());
-    return isUseful ? button("Keep their changes too", merge) : "";
+  /** @param {Seen | null | undefined} current */
+  #merged(current) {
+    if (!current || !this.#seen) return {};
+    if (this.#upload) return { obstacle: "yours is a file" };
+    return mergedValues(this.#seen.value, this.#box.text, current.value, this.#form);
   }
 
-  /** @param {unknown} error */
-  #explained(error) {
-    if (!(error instanceof Conflict)) return error;
-    const { current } = error;
-    if (!current) return new Error("Somebody else deleted it meanwhile. Write again to create it.");
-    if (sameBytes(current.value, this.#value)) return new Error("The key has this value already.");
-    const cause = this.key ? "Somebody else wrote it meanwhile" : "This key exists already";
-    return new Error(`${cause}. Write again to overwrite the current value.`);
+  /** Goes on from their value, with both edits. The user sees the result before writing it. */
+  #merge() {
+    const current = this.#conflict?.current ?? null;
+    const { text } = this.#merged(current);
+    if (text === undefined || this.#isWriting) return this.#review();
+    setDraft(this.id, { name: "", text, form: this.#form, seen: saved(current) });
+    this.keys.edit(null);
   }
 }

@@ -6,6 +6,7 @@ import { exportFolder } from "./folder-export.js";
 import { encoded } from "./key-address.js";
 import { button, errorLine, heading, sentence, tools } from "./key-parts.js";
 import { readableParts } from "./listing.js";
+import { isRefusal } from "./operate.js";
 import { commandOn, keyName } from "./values.js";
 
 /**
@@ -16,9 +17,6 @@ import { commandOn, keyName } from "./values.js";
  * @property {string | null} no_undo why the deletion could not be undone
  */
 /** @typedef {{revision: number, deleted: number, left: number, no_undo: string | null}} Deleted */
-
-/** The statuses with which a node says that it has deleted nothing. @param {number} status */
-const isRefusal = (status) => status < 500 || status === 501 || status === 503;
 
 export class FolderDeletion {
   #body = element("div", { role: "status" }, element("p", { class: "soft" }, "Counting the keys…"));
@@ -75,7 +73,7 @@ export class FolderDeletion {
         store.awaitRevision(body.revision);
         return this.#done(count, body);
       }
-      if (isRefusal(answer.status)) return this.#refused(new Error(body.message));
+      if (isRefusal(answer)) return this.#refused(new Error(body.message));
     } catch {
       // The request may have arrived, whatever has become of its answer.
     }

@@ -38,7 +38,7 @@ export function drawHeader(scene, nodes) {
   write(say, sentence);
   write(stall, stalled ? `no write for ${duration(stalled)}` : "");
   write(source, isLive && nodes.host !== nodes.firstHost ? `seen from n${scene.here}` : "");
-  const rows = isLive ? alarms(scene, kind) : [];
+  const rows = isLive ? drawAlarms(scene, kind) : [];
   if (isStuck || (!override && hasLeft(nodes))) rows.push(...links(nodes));
   morph(strip, drawStrip(rows));
 }
@@ -59,8 +59,8 @@ function drawStrip(rows) {
   return element("div", { id: "alarms", "aria-live": "polite" }, ...rows);
 }
 
-/** @param {Scene} scene @param {string} kind */
-function alarms(scene, kind) {
+/** @param {Scene} scene @param {string} [kind] that of the verdict */
+export function drawAlarms(scene, kind) {
   return (scene.alarms ?? []).map((alarm) => {
     const [advice, since = ""] = alarm.split(/(?= \(since [^ ]+\)$)/);
     const [text, ...commands] = advice.split(/(?<=: )(?=quorate )/);

@@ -8,11 +8,17 @@
  *   `isStuck`: whether another member's page may show more
  */
 
+/** A shorter gap between writes is not shown, in milliseconds. */
+const STALL_MS = 1000;
+/** When the page last knew of a leader, or could not rule one out. */
+let ledAt = 0;
+
 /** @param {number[]} ids */
 const names = (ids) => ids.map((id) => `n${id}`).join(", ");
 
 /** @param {Scene} scene @param {Nodes} nodes @returns {Health} */
 export function healthOf(scene, nodes) {
+  if (!nodes.current?.isFresh || nodes.current.leaderTerm) ledAt = performance.now();
   if (nodes.needsToken) return { line: ["not shown", "warn", "this cluster asks for a token"] };
   if (!nodes.current?.isFresh || !scene.health) return withoutNode(scene, nodes);
   const [word, kind, sentence] = scene.health;
@@ -49,14 +55,22 @@ function withoutNode(scene, nodes) {
  * @param {Nodes} nodes
  * @returns {Health}
  */
-function inMinority(own, { here, missing = [] }, { channels, members }) {
+function inMinority(own, { here, missing = [] }, nodes) {
+  const { channels, members } = nodes;
   const fact = `n${here} does not reach ${names(missing)}`;
   if (channels.some((it) => it.isPending || (it.isFresh && it.leaderTerm)))
     return { line: ["unknown", "warn", `${fact}: asking them directly`] };
   const running = missing.filter((id) => channels.some((it) => it.isFresh && it.state.here === id));
   // A page from a proxy or a tunnel may be unable to reach nodes that run.
-  const isSure = own.line[0] === "no quorum" && members.some((it) => it.client === location.host);
+  const isSure = own.line[0] === "no quorum" && nodes.isMember(location.host);
   if (running.length === 0) return { ...own, isStuck: !isSure };
   const sentence = `${fact}, but this browser reaches ${names(running)}`;
-  return { line: ["cut off", "bad", `${sentence}: check the network between the nodes`] };
+  // Each node alone must assume that the others still write. The browser has asked them.
+  const unled = performance.now() - ledAt;
+  const unasked = missing.length - running.length;
+  const isStopped = 2 * unasked <= members.filter(({ role }) => role === "voter").length;
+  return {
+    line: ["cut off", "bad", `${sentence}: check the network between the nodes`],
+    stalled: isStopped && unled >= STALL_MS ? unled : undefined,
+  };
 }

@@ -3,10 +3,17 @@
 import { element } from "./draw.js";
 
 /** @typedef {{at: number, problem: string}} Mistake */
+/**
+ * @typedef {object} Container The text of an object or array, in pieces.
+ * @property {string} head up to the opening bracket, which it includes
+ * @property {string[]} gaps what comes before each member: spaces, and a comma between two
+ * @property {string[]} members
+ * @property {string} tail all after the last member
+ */
 
 export const BOM = "\uFEFF";
 /** The most levels that are indented, which bounds the size of the text. */
-const DEEPEST = 32;
+export const DEEPEST = 32;
 /** The parts of valid JSON. An empty array or object is one part. */
 const PARTS = /"[^"\\]*(?:\\.[^"\\]*)*"|\[\s*\]|\{\s*\}|[[\]{}:,]|[^\s[\]{}:,"]+/g;
 /** The parts of any text. A string may lack its closing quote. */
@@ -36,54 +43,85 @@ function parses(text) {
 export const isJson = (/** @type {string} */ text) =>
   looksLikeJson(text) && parses(text.replace(/^\uFEFF/, ""));
 
-/**
- * Indents valid JSON. Each line comes with the span of `json` that holds its parts.
- * @param {string} json
- */
-export function indentedLines(json) {
-  /** @type {{text: string, start: number, end: number}[]} */
-  const lines = [];
+/** Indents valid JSON. @param {string} json */
+export function indented(json) {
+  let text = "";
   let depth = 0;
-  let isLineFull = true;
-  for (const { 0: part, index } of json.matchAll(PARTS)) {
-    const closes = part === "}" || part === "]";
-    if (closes) depth -= 1;
-    if (isLineFull || closes) {
-      lines.push({ text: "  ".repeat(Math.min(depth, DEEPEST)), start: index, end: index });
-    }
-    const line = lines[lines.length - 1];
-    line.text += part === ":" ? ": " : withoutSpaces(part);
-    line.end = index + part.length;
-    const opens = part === "{" || part === "[";
-    if (opens) depth += 1;
-    isLineFull = opens || part === ",";
+  let isLineFull = false;
+  for (const [part] of json.matchAll(PARTS)) {
+    if (closes(part)) depth -= 1;
+    if (isLineFull || closes(part)) text += `\n${"  ".repeat(Math.min(depth, DEEPEST))}`;
+    text += part === ":" ? ": " : withoutSpaces(part);
+    if (opens(part)) depth += 1;
+    isLineFull = opens(part) || part === ",";
   }
-  return lines;
+  return text;
 }
+
+const opens = (/** @type {string} */ part) => part === "{" || part === "[";
+const closes = (/** @type {string} */ part) => part === "}" || part === "]";
 
 /** @param {string} part */
 const withoutSpaces = (part) => ("[{".includes(part[0]) ? part.replace(/\s+/, "") : part);
 
-/** The first colon and comma of valid JSON, each with the spaces after it. @param {string} json */
+/**
+ * Cuts an object or array, with or without a name before it, at its own commas. Returns undefined
+ * for other values, and for empty ones.
+ * @param {string} json
+ * @returns {Container | undefined}
+ */
+export function containerOf(json) {
+  /** Where the head ends, and then where each member starts and ends. */
+  const cuts = /** @type {number[]} */ ([]);
+  let [depth, end] = [0, 0];
+  for (const { 0: part, index } of json.matchAll(PARTS)) {
+    if (closes(part)) depth -= 1;
+    if (depth === 1 && part === ",") cuts.push(end);
+    else if (depth === 0 && closes(part)) cuts.push(end);
+    else if (depth === 0 && opens(part)) cuts.push(index + 1);
+    else if (cuts.length % 2 === 1) cuts.push(index);
+    if (opens(part)) depth += 1;
+    end = index + part.length;
+  }
+  if (cuts.length === 0) return undefined;
+  const pieces = cuts.slice(1).map((cut, at) => json.slice(cuts[at], cut));
+  return {
+    head: json.slice(0, cuts[0]),
+    gaps: pieces.filter((_, at) => at % 2 === 0),
+    members: pieces.filter((_, at) => at % 2 === 1),
+    tail: json.slice(cuts.at(-1)),
+  };
+}
+
+/**
+ * The first colon and comma of valid JSON that do not end a line, each with the spaces after it.
+ * @param {string} json
+ */
 export function separatorsOf(json) {
-  /** @type {Record<string, string>} */
+  /** @type {Record<string, string | undefined>} */
   const found = {};
   for (const { 0: part, index } of json.matchAll(PARTS)) {
-    if (part === ":" || part === ",") found[part] ??= json.slice(index).match(/.\s*/)?.[0] ?? part;
+    if (part === ":" || part === ",") found[part] ??= /^.[ \t]*(?!\s)/.exec(json.slice(index))?.[0];
     if (found[":"] && found[","]) break;
   }
   return { ":": found[":"] ?? ":", ",": found[","] ?? found[":"]?.replace(":", ",") ?? "," };
 }
 
 /**
- * Joins the parts of a line of valid JSON.
- * @param {string} line
- * @param {Record<string, string>} by
+ * Joins the parts of a piece of valid JSON.
+ * @param {string} json
+ * @param {Record<string, string>} [by]
  */
-export const compacted = (line, by) =>
-  (line.match(PARTS) ?? [])
+export const compacted = (json, by = {}) =>
+  (json.match(PARTS) ?? [])
     .map((part) => (part.length > 1 ? withoutSpaces(part) : (by[part] ?? part)))
     .join("");
+
+/** How many members of valid JSON a parser drops, because their name is repeated. */
+export function droppedMembers(/** @type {string} */ json) {
+  const names = (/** @type {string} */ text) => text.match(PARTS)?.filter((it) => it === ":") ?? [];
+  return names(json).length - names(JSON.stringify(JSON.parse(json))).length;
+}
 
 /**
  * Finds the first mistake. Browsers word theirs differently, and not all name a place.
@@ -174,10 +212,14 @@ function problemOfString(part) {
   return "this text has a wrong escape or a control character";
 }
 
-/** Says where a mistake is. @param {string} text @param {Mistake} mistake */
-export function described(text, { at, problem }) {
-  const lines = text.slice(0, at).split("\n");
-  return `line ${lines.length}, column ${lines[lines.length - 1].length + 1}: ${problem}`;
+/** Checks a text as JSON, if it is meant to be that. @param {string} text @param {boolean} must */
+export function inspected(text, must) {
+  const isMeant = must || looksLikeJson(text);
+  const mistake = isMeant ? firstMistake(text) : undefined;
+  if (!mistake) return { isMeant, mistake, words: "" };
+  const lines = text.slice(0, mistake.at).split("\n");
+  const place = `line ${lines.length}, column ${lines[lines.length - 1].length + 1}`;
+  return { isMeant, mistake, words: `Not valid JSON at ${place}: ${mistake.problem}.` };
 }
 
 /**

@@ -3,14 +3,16 @@
 import { sameBytes } from "./client/wire.js";
 import { comparison } from "./comparison.js";
 import { element } from "./draw.js";
-import { button, errorLine } from "./key-parts.js";
-import { Conflict } from "./key-store.js";
+import { button, errorLine, sentence } from "./key-parts.js";
+import { notify } from "./notice.js";
+import { ask } from "./question.js";
 import { keyName } from "./values.js";
 
 /** @typedef {import("./key-store.js").Change & {verb: string}} Done */
 
 /** The most changes that are kept. */
 const KEPT = 50;
+const STILL_EDITED = "You are editing this key, and your text is kept.";
 
 export class Changes {
   /** @type {Done[]} */
@@ -33,7 +35,9 @@ export class Changes {
     this.#newest = { ...change, verb };
     this.#done = [...this.#done, this.#newest].slice(-KEPT);
     this.#draw();
+    this.keys.follow(change);
     this.keys.refresh();
+    if (this.keys.isOpen(change.key)) this.element.scrollIntoView({ block: "nearest" });
   }
 
   /**
@@ -70,9 +74,15 @@ export class Changes {
     this.element.scrollIntoView({ block: "nearest" });
   }
 
-  /** @param {unknown} error */
-  fail(error) {
-    this.#draw(errorLine(error));
+  /** @param {unknown} error @param {Uint8Array} [key] the key that was to be changed */
+  fail(error, key) {
+    // Above another key, the error would seem to be about that one.
+    if (key && !this.keys.isOpen(key)) {
+      return notify(`${keyName(key).textContent}: ${sentence(error)}`, "bad");
+    }
+    const line = errorLine(error);
+    if (key) line.prepend(keyName(key), ": ");
+    this.#draw(line);
     this.element.scrollIntoView({ block: "nearest" });
   }
 
@@ -80,17 +90,22 @@ export class Changes {
   async #undo(done) {
     const { key, before, after, revision } = done;
     const { store } = this.keys;
+    const question = ["Undo the change of ", keyName(key), "?"];
+    const effect = `${before ? "Its earlier value returns" : "That deletes it"}. ${STILL_EDITED}`;
+    if (this.keys.isEdited(key) && !(await ask(question, "Undo it", effect))) return;
     const revert = async () => {
       // An absent key has no revision to compare: it may have been created and deleted again.
-      if (!after && (await store.deletions(key, revision + 1)).length > 0) throw new Conflict(null);
+      const wasRecreated = !after && (await store.deletions(key, revision + 1)).length > 0;
+      if (wasRecreated) throw await store.conflict(key, await store.get(key));
       return store.change(key, after, before);
     };
     try {
       const undone = await this.during(["Undoing the change of ", keyName(key)], revert());
       this.#drop(done, element("p", { class: "soft" }, "Undid the change of ", keyName(key), "."));
+      this.keys.follow(undone);
       await this.#continueFrom(done, undone);
     } catch (error) {
-      this.fail(error);
+      this.fail(error, key);
     }
     this.keys.refresh();
   }

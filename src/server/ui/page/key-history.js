@@ -125,7 +125,7 @@ export class HistoryPane {
       keys.changes.add("Restored", change);
     } catch (error) {
       keys.refresh();
-      keys.changes.fail(error);
+      keys.changes.fail(error, key);
     }
   }
 }

@@ -2,7 +2,7 @@
 // would send every written value, so its cost would grow with the cluster's load.
 
 import { hasCode } from "./client/errors.js";
-import { asBytes, sameBytes } from "./client/wire.js";
+import { sameBytes } from "./client/wire.js";
 import { counted, element } from "./draw.js";
 import { encoded, folderOf } from "./key-address.js";
 import { sentence } from "./key-parts.js";
@@ -25,6 +25,8 @@ const NO_PREFIX = "Your token is only for queues, locks or elections, so no keys
 export class KeyList {
   /** @type {Row[]} */
   #rows = [];
+  /** The deleted keys that the search names. @type {Uint8Array[]} */
+  #deleted = [];
   /** Where the next page begins. @type {Uint8Array | undefined} */
   #next;
   /** Where the list begins, if not at the first key. @type {Uint8Array | undefined} */
@@ -59,6 +61,7 @@ export class KeyList {
     this.#listing = new Listing(store, place, prefixes);
     this.#turn = Promise.resolve();
     this.#rows = [];
+    this.#deleted = [];
     this.#usage.reset();
     this.#start = undefined;
     this.#next = undefined;
@@ -68,13 +71,41 @@ export class KeyList {
       const isListed = wanted && startsWith(wanted, listing.folder);
       const start = isListed && page.next && compare(wanted, page.next) >= 0 ? wanted : undefined;
       if (start) page = await listing.read(start, undefined, PAGE);
+      await this.#findDeleted(listing);
       if (listing.isDropped) return;
       const hadFocus = this.element.contains(document.activeElement);
       this.#start = start;
       this.#show(page.rows, page.next);
-      this.element.scrollTop = (this.mark()?.offsetTop ?? 0) - this.element.clientHeight / 2;
+      this.#centre(this.mark());
       if (hadFocus) this.element.querySelector("button")?.focus({ preventScroll: true });
     });
+  }
+
+  /** Brings the row of a new key into view, if it belongs here. @param {Uint8Array} key */
+  reveal(key) {
+    this.#run(async (listing) => {
+      if (!startsWith(key, listing.folder) || !listing.finds(key)) return;
+      await this.#reread(listing, 0);
+      if (listing.isDropped) return;
+      const isIn = (/** @type {Row} */ row) =>
+        row.isFolder ? startsWith(key, row.key) : sameBytes(key, row.key);
+      const at = this.#rows.findIndex(isIn);
+      if (at < 0) this.open(key);
+      else this.#centre(this.element.children[this.#links().length + at]);
+    });
+  }
+
+  /** @param {Element | undefined} row */
+  #centre(row) {
+    const top = row instanceof HTMLElement ? row.offsetTop : 0;
+    this.element.scrollTop = top - this.element.clientHeight / 2;
+  }
+
+  /** @param {Listing} listing */
+  async #findDeleted(listing) {
+    // The living keys are of use without these.
+    const deleted = await listing.deletedKeys().catch(() => []);
+    if (!listing.isDropped) this.#deleted = deleted;
   }
 
   /** Browsers forget the position of an element that leaves the page. */
@@ -126,7 +157,9 @@ export class KeyList {
     const isCutShort = page.next && old[bottom] && compare(page.next, old[bottom].key) <= 0;
     if (isCutShort && margin > 0) return false;
     const rows = [...old.slice(0, first), ...page.rows, ...(page.next ? [] : old.slice(end))];
-    if (page.next || !sameRows(rows, old)) this.#show(rows, page.next ?? this.#next);
+    if (!page.next && sameRows(rows, old)) return true;
+    await this.#findDeleted(listing);
+    if (!listing.isDropped) this.#show(rows, page.next ?? this.#next);
     return true;
   }
 
@@ -165,7 +198,8 @@ export class KeyList {
     if (this.#start) return "";
     const where = folder.length > 0 ? " in this folder" : "";
     if (!find) return count > 0 ? "" : `There are no keys${where} yet.`;
-    if (count === 0) return `No name${where} contains this text.`;
+    const hint = this.#deleted.length > 0 ? "" : " A deleted key is found by its full name.";
+    if (count === 0) return `No name${where} contains this text.${hint}`;
     return `Found${where}: ${this.#next ? "more than " : ""}${counted(count)}`;
   }
 
@@ -192,7 +226,7 @@ export class KeyList {
     if (this.#start) {
       links.push({ id: "first", label: () => ["From the first key…"], click: () => this.open() });
     }
-    return links;
+    return [...links, ...this.#deleted.map((key) => this.#historyLink(key))];
   }
 
   /** @param {Row[]} rows @param {Uint8Array | undefined} next */
@@ -214,7 +248,6 @@ export class KeyList {
       const click = () => this.#run((listing) => this.#readMore(listing));
       items.push({ id, label: () => ["More…"], click });
     }
-    if (rows.length === 0 && this.keys.place.find) items.push(this.#historyLink());
     this.#view.show([...this.#links(), ...items]);
     this.mark();
     this.#showSizes();
@@ -228,18 +261,15 @@ export class KeyList {
   #showSizes() {
     this.#view.annotate((id) => {
       const [kind, name] = id.split(" ");
-      return kind === "folder" ? this.#usage.sizes.get(name) : undefined;
+      return kind === "folder" ? (this.#usage.sizes.get(name) ?? this.#usage.rest) : undefined;
     });
   }
 
-  /** A deleted key has no row, so a search for its name offers its history. */
-  #historyLink() {
-    const { folder, find } = this.keys.place;
-    const typed = asBytes(find);
-    const key = startsWith(typed, folder) ? typed : Uint8Array.of(...folder, ...typed);
+  /** A deleted key has no row, so a search offers its history. @param {Uint8Array} key */
+  #historyLink(key) {
     return {
       id: `history ${encoded(key)}`,
-      label: () => ["Deleted? See the history of ", keyName(key)],
+      label: () => ["Deleted: see the history of ", keyName(key)],
       click: () => this.keys.go({ key, pane: "history" }),
     };
   }

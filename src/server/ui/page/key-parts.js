@@ -38,29 +38,12 @@ export const tools = (...children) => element("div", { class: "tools" }, ...chil
 export const heading = (title, note) => element("h2", {}, title, " ", element("small", {}, note));
 
 /**
- * A button that acts once, even on a double click or a held key.
  * @param {string} label
  * @param {() => unknown} act
  * @param {import("./draw.js").Attributes} [attributes]
  */
 export function button(label, act, attributes = {}) {
-  let isBusy = false;
-  const click = async (/** @type {MouseEvent} */ event) => {
-    if (isBusy || event.detail > 1) return;
-    isBusy = true;
-    made.ariaDisabled = "true";
-    try {
-      await act();
-    } finally {
-      isBusy = false;
-      made.ariaDisabled = null;
-    }
-  };
-  const keydown = (/** @type {KeyboardEvent} */ event) => {
-    if (event.repeat && event.key === "Enter") event.preventDefault();
-  };
-  const made = element("button", { ...attributes, click, keydown }, label);
-  return made;
+  return element("button", { ...attributes, click: () => act() }, label);
 }
 
 /** @param {string} what @param {() => string} text */

@@ -5,6 +5,7 @@ import { encode } from "./client/encode.js";
 import { Compacted, errorFrom, hasCode } from "./client/errors.js";
 import { sleep } from "./client/waiting.js";
 import { after, entryOrNull, prefixEnd, sameBytes } from "./client/wire.js";
+import { encoded } from "./key-address.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
 /** @typedef {Pick<Entry, "modRevision" | "value">} Seen A key as the user saw it. */
@@ -19,10 +20,11 @@ const LEASE_MS = 3000;
 
 /** The key is not as the user saw it, so nothing was written. */
 export class Conflict extends Error {
-  /** @param {Entry | null} current */
-  constructor(current) {
-    super(`Somebody else ${current ? "wrote" : "deleted"} it meanwhile. Nothing was changed.`);
+  /** @param {Entry | null} current @param {string} what a sentence on what has happened */
+  constructor(current, what) {
+    super(`${what} Nothing was changed.`);
     this.current = current;
+    this.what = what;
   }
 }
 
@@ -31,9 +33,8 @@ export class KeyStore {
   #reader;
   #written = { revision: 0, until: 0 };
 
-  /** @param {import("./main.js").Scene} scene @param {import("./nodes.js").Nodes} nodes */
-  constructor(scene, nodes) {
-    this.scene = scene;
+  /** @param {import("./nodes.js").Nodes} nodes */
+  constructor(nodes) {
     this.nodes = nodes;
   }
 
@@ -45,8 +46,8 @@ export class KeyStore {
     const here = `${url.hostname}:${url.port || (tls ? 443 : 80)}${url.pathname}`;
     // The client dials all its addresses if the first is slow. Stale reads must come from the
     // page's node, and a page that came through a proxy has an origin that the members refuse.
-    const members = this.scene.members.map((member) => member.client);
-    const addresses = sessionless || !members.includes(url.host) ? [here] : [here, ...members];
+    const members = this.nodes.members.map((member) => member.client);
+    const addresses = sessionless || !this.nodes.isMember(url.host) ? [here] : [here, ...members];
     return openSession(addresses, { sessionless, tls, token: this.nodes.token || undefined });
   }
 
@@ -139,15 +140,41 @@ export class KeyStore {
     // With a session of its own, the write finishes even if the user leaves the view.
     const writer = new Caller(this.#open(false));
     try {
-      const before = await writer.get(key);
-      if (!isAsSeen(before, seen)) throw new Conflict(before);
+      const read = await writer.call("get", { key });
+      const before = entryOrNull(read.entry);
+      this.awaitRevision(read.revision);
+      if (!isAsSeen(before, seen)) throw await this.conflict(key, before);
       const { swapped, entry, revision } = await swap(writer, key, before, wanted);
       this.awaitRevision(revision);
-      if (!swapped) throw new Conflict(entryOrNull(entry));
+      if (!swapped) throw await this.conflict(key, entryOrNull(entry));
       return { key, before, after: entryOrNull(entry), revision };
     } finally {
       writer.close();
     }
+  }
+
+  /**
+   * Finds out why a key is not as the user saw it.
+   * @param {Uint8Array} key
+   * @param {Entry | null} current
+   */
+  async conflict(key, current) {
+    if (current) return new Conflict(current, "Somebody else wrote it meanwhile.");
+    const asking = this.get(key).then(() => this.deletion(key)); // The read waits for the node.
+    const deletion = await asking.catch(() => undefined);
+    if (!deletion) return new Conflict(null, "It was deleted meanwhile, or its lease ended.");
+    const what = deletion.lease ? "Its lease ended" : "Somebody else deleted it";
+    return new Conflict(null, `${what} meanwhile.`);
+  }
+
+  /**
+   * The key's last change in the history, if that has deleted it.
+   * @param {Uint8Array} key
+   * @returns {Promise<import("./key-stamps.js").Stamp | undefined>}
+   */
+  async deletion(key) {
+    const { changes } = await this.nodes.json(`/v1/history?key=${encoded(key)}&limit=1`);
+    return changes[0]?.kind === "delete" ? changes[0] : undefined;
   }
 
   /**

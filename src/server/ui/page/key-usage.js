@@ -1,6 +1,6 @@
 // Finds out how much each folder of a list holds. The node scans for it, so it is asked rarely.
 
-import { countOf } from "./draw.js";
+import { counted, countOf } from "./draw.js";
 import { encoded } from "./key-address.js";
 
 /** @typedef {{prefix_base64: string, keys: number, bytes: number, history_bytes: number}} Size */
@@ -15,6 +15,8 @@ const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 export class Usage {
   /** The words beside each folder, by its encoded name. @type {Map<string, string>} */
   sizes = new Map();
+  /** The words beside the other folders, if the node has left some out. */
+  rest = "";
   /** Undefined until sizes are requested for this list. @type {{revision: number} | undefined} */
   #asked;
   #dueAt = 0;
@@ -29,6 +31,7 @@ export class Usage {
   /** Called for a new list, which does not wait for the pause. */
   reset() {
     this.sizes = new Map();
+    this.rest = "";
     this.#asked = undefined;
   }
 
@@ -48,6 +51,7 @@ export class Usage {
     this.#isPending = false;
     if (this.#asked !== asked) return;
     this.sizes = new Map(answer?.rows.map(described));
+    this.rest = answer?.omitted ? `not among the ${counted(this.sizes.size)} largest` : "";
     this.onChange();
   }
 }

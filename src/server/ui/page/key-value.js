@@ -2,11 +2,12 @@
 
 import { counted, countOf, element, morph } from "./draw.js";
 import { downloadButton, uploadButton } from "./files.js";
-import { described, firstMistake } from "./json.js";
+import { inspected } from "./json.js";
 import { FORMS } from "./key-address.js";
 import { Expiry } from "./key-expiry.js";
 import { button, copyButton, errorLine, heading, tools } from "./key-parts.js";
 import { LAST, Stamps } from "./key-stamps.js";
+import { ask } from "./question.js";
 import { mayWrite } from "./token.js";
 import { valueBox } from "./value-box.js";
 import { asText, commandOn, keyName, toCopy } from "./values.js";
@@ -150,12 +151,12 @@ export class ValuePane {
   async #delete() {
     const { keys, key } = this;
     const entry = this.#entry;
-    if (!entry || !confirm(`Delete this key?\n\n${keyName(key).textContent}`)) return;
+    if (!entry || !(await ask(["Delete ", keyName(key), "?"], "Delete it"))) return;
     try {
       const deleting = keys.store.change(key, entry, null);
       keys.changes.add("Deleted", await keys.changes.during(["Deleting ", keyName(key)], deleting));
     } catch (error) {
-      keys.changes.fail(error);
+      keys.changes.fail(error, key);
     }
   }
 }
@@ -163,7 +164,6 @@ export class ValuePane {
 /** @param {string | undefined} stored */
 function whyNotJson(stored) {
   const text = stored?.replace(/^\uFEFF/, "");
-  if (text === undefined) return [];
-  const mistake = firstMistake(text);
-  return mistake ? [`Not valid JSON at ${described(text, mistake)}.`] : [];
+  const words = text !== undefined && inspected(text, true).words;
+  return words ? [words] : [];
 }

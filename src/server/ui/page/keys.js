@@ -1,6 +1,7 @@
 // The Keys view: a list beside a pane. The page's address says what both show.
 
-import { drafts } from "./drafts.js";
+import { sameBytes } from "./client/wire.js";
+import { drafts, rebaseDraft } from "./drafts.js";
 import { element } from "./draw.js";
 import { Editor } from "./editor.js";
 import { FolderDeletion } from "./folder-deletion.js";
@@ -80,7 +81,7 @@ export class Keys {
   /** @param {import("./main.js").Scene} scene @param {import("./nodes.js").Nodes} nodes */
   constructor(scene, nodes) {
     this.scene = scene;
-    this.store = new KeyStore(scene, nodes);
+    this.store = new KeyStore(nodes);
     // From another view, the tab leads back to where the user was.
     const tab = /** @type {HTMLElement} */ (document.querySelector("nav a[href='#keys']"));
     tab.addEventListener("click", (event) => {
@@ -137,6 +138,23 @@ export class Keys {
     // A folder's count must stay the one that the user has seen.
     if (this.#pane instanceof Editor || this.#pane instanceof FolderDeletion) this.#drawDrafts();
     else this.#setPane(this.#newPane());
+  }
+
+  /** Carries an edit past the user's own change, and lists a key that it has created. */
+  follow(/** @type {import("./key-store.js").Change} */ change) {
+    rebaseDraft(change);
+    if (this.#pane instanceof Editor) this.#pane.follow(change);
+    if (!change.before && this.isOpen(change.key)) this.#list.reveal(change.key);
+  }
+
+  /** @param {Uint8Array} key */
+  isOpen(key) {
+    return this.#root.isConnected && Boolean(this.place.key && sameBytes(this.place.key, key));
+  }
+
+  /** @param {Uint8Array} key */
+  isEdited(key) {
+    return drafts.has(encoded(key)) || (this.#pane instanceof Editor && this.isOpen(key));
   }
 
   /** Goes to a place, and adds it to the browser's history. @param {Partial<Place>} changes */

@@ -1,7 +1,7 @@
 // Reads the names of keys: flat, as a tree whose folders end at a slash, or those that match.
 
-import { after, prefixEnd } from "./client/wire.js";
-import { SLASH } from "./key-address.js";
+import { after, asBytes, prefixEnd } from "./client/wire.js";
+import { folderOf, SLASH } from "./key-address.js";
 
 /** @typedef {{key: Uint8Array, isFolder: boolean}} Row */
 
@@ -38,6 +38,10 @@ export class Listing {
   isDropped = false;
   /** The work done so far: each name that was read counts 1, and each request 100. */
   cost = 0;
+  /** The name of the folder, as the search compares it. */
+  #path;
+  /** The readable keys whose full name the search may be. */
+  #meant;
 
   /**
    * @param {import("./key-store.js").KeyStore} store
@@ -50,6 +54,29 @@ export class Listing {
     this.find = folded(find);
     this.isTree = !isFlat && !find;
     this.prefixes = readableParts(folder, allowed);
+    this.#path = folded(decoder.decode(folderOf(folder)));
+    const typed = asBytes(find);
+    const inFolder = Uint8Array.of(...folderOf(folder), ...typed);
+    const names = inFolder.length > typed.length ? [inFolder, typed] : [typed];
+    this.#meant = names.filter((key) => find && allowed.some((it) => startsWith(key, it)));
+  }
+
+  /**
+   * Whether the search finds a key of this folder. The folder's own name counts only if the text
+   * begins with all of it, or else each of its letters would find every key.
+   * @param {Uint8Array} key
+   */
+  finds(key) {
+    if (!this.find) return true;
+    const name = folded(decoder.decode(key));
+    const isFullName = this.find.startsWith(this.#path) && name.startsWith(this.find);
+    return isFullName || name.includes(this.find, this.#path.length);
+  }
+
+  /** The deleted keys that the search names in full, from this folder or from the top. */
+  async deletedKeys() {
+    const deletions = await Promise.all(this.#meant.map((key) => this.store.deletion(key)));
+    return this.#meant.filter((_, at) => deletions[at]);
   }
 
   /**
@@ -108,7 +135,7 @@ export class Listing {
       if (row?.isFolder && startsWith(key, row.key)) continue;
       const slash = this.isTree ? key.indexOf(SLASH, this.folder.length) : -1;
       row = { key: slash < 0 ? key : key.slice(0, slash + 1), isFolder: slash >= 0 };
-      if (!this.find || folded(decoder.decode(key)).includes(this.find)) rows.push(row);
+      if (this.finds(key)) rows.push(row);
     }
     return row && endOf(row);
   }

@@ -2,23 +2,26 @@
 
 import { merge } from "./channel.js";
 import { Clients } from "./clients.js";
-import { drawCluster } from "./cluster.js";
+import { drawCluster, leaderOf } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
 import { endReplay, showReplay } from "./replay.js";
 import { drawHeader } from "./header.js";
-import { notLoaded } from "./key-parts.js";
+import { Held } from "./held.js";
 import { Keys } from "./keys.js";
-import { Locks } from "./locks.js";
+import { Members } from "./members.js";
 import { remember } from "./memory.js";
-import { NoAnswer, Nodes } from "./nodes.js";
+import { Nodes } from "./nodes.js";
 import { isRoutine, startPace } from "./repaint.js";
 import { Play } from "./play.js";
-import { notify } from "./notice.js";
+import { PagedList } from "./paging.js";
+import { handlePresses } from "./press.js";
+import { Queues } from "./queues.js";
+import { showPrometheus } from "./prometheus.js";
 import { currentView } from "./router.js";
 import { drawEvents } from "./recent-history.js";
-import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
-import { Timeline } from "./timeline.js";
-import { askForToken, isLimited, knownRights, loadRights, offerToken } from "./token.js";
+import { drawMetrics } from "./tables.js";
+import { timelineSource } from "./timeline.js";
+import { askForToken, knownRights, loadRights, offerToken } from "./token.js";
 
 /**
  * @typedef {{away?: string | null, role?: string, term?: number, leader?: number | null,
@@ -31,7 +34,7 @@ import { askForToken, isLimited, knownRights, loadRights, offerToken } from "./t
  *   certificate?: number,
  *   crowned?: boolean, silent?: number, vouched?: boolean, disk?: string, unlinked?: number[],
  *   trips?: Record<string, number>,
- *   version?: string, alarms?: string[], peers?: Record<string, [number, string, boolean]>}} Member
+ *   version?: string, down?: boolean, peers?: Record<string, [number, string, boolean]>}} Member
  *   a node's latest state
  * @typedef {{id: number, role: string, client: string, peer: string}} MemberRow
  * @typedef {[number, number, string, number, string, number]} EventRow time, node, what, term,
@@ -63,20 +66,31 @@ const MOMENT = 1500;
 const part = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const view = part("view");
 
-const leader = () =>
-  Object.entries(scene.nodes).find(([, node]) => node.role === "leader" && !node.away);
-
+// Its listeners must come before all others.
+handlePresses();
 const nodes = new Nodes({
   onUpdate,
   onNeedsToken: (why) => askForToken(nodes, why.message),
-  onRefusal: () => offerToken(nodes),
+  onRefusal: (why) => offerToken(nodes, why),
   onTick: () => drawHeader(scene, nodes),
 });
 const keys = new Keys(scene, nodes);
-const clients = new Clients(nodes, view, (drawn) => put("clients", drawn));
 const play = new Play(part("play"), scene, nodes, draw);
-const locks = new Locks(nodes);
-const timeline = new Timeline(nodes);
+const timeline = new PagedList(nodes, timelineSource(nodes), draw);
+
+/**
+ * The views that are drawn anew with each change. `update` fetches what the scene does not have.
+ * @type {Record<string, {draw: () => Element, update?: () => void}>}
+ */
+const DRAWN = {
+  cluster: { draw: () => drawCluster(scene) },
+  queues: new Queues(scene, nodes, draw),
+  clients: new Clients(nodes, draw),
+  members: new Members(scene, nodes, play.remote),
+  held: new Held(nodes, draw),
+  metrics: { draw: () => drawMetrics(scene) },
+  events: { draw: () => drawEvents(scene, timeline.draw()), update: () => timeline.update() },
+};
 
 /** Drops the previous node's state, because the next node's first update deletes no fields. */
 function forgetNode() {
@@ -88,9 +102,14 @@ function forgetNode() {
 /** When the first update from the current node arrived. */
 let since = 0;
 
+/** The token with which the current view was opened. */
+let routedWith = nodes.token;
+
 function onRights() {
+  // These views are read only once, which may have been before the user signed in.
+  if (routedWith !== nodes.token && ["film", "prometheus"].includes(currentView())) route();
   keys.update();
-  if (currentView() === "held") showHeld();
+  refresh();
 }
 
 /** @param {any} update @param {boolean} isFirst */
@@ -110,21 +129,8 @@ function onUpdate({ events = [], ...changes }, isFirst) {
   if (events.length > 0 || !isRoutine(changes)) draw();
 }
 
-/**
- * The views that are drawn from the scene alone.
- * @type {Record<string, (scene: Scene) => Element>}
- */
-const DRAWN = {
-  cluster: drawCluster,
-  members: drawMembers,
-  metrics: drawMetrics,
-  events: (now) => {
-    timeline.update();
-    return drawEvents(now, timeline.draw());
-  },
-};
-
 function draw() {
+  if (!scene.cluster) return;
   if (part("name").textContent !== scene.cluster) {
     part("name").textContent = scene.cluster;
     document.title = `${scene.cluster} – Quorate`;
@@ -132,50 +138,44 @@ function draw() {
   drawHeader(scene, nodes);
   play.update();
   const name = currentView();
-  if (DRAWN[name]) put(name, DRAWN[name](scene));
-}
-
-/** @param {string} name @param {Element} drawn */
-function put(name, drawn) {
-  if (name !== currentView()) return; // The answer came after the user had left the view.
+  const drawn = DRAWN[name]?.draw();
+  if (!drawn) return;
   if (view.dataset.name === name && view.firstElementChild) morph(view.firstElementChild, drawn);
   else view.replaceChildren(drawn);
   view.dataset.name = name;
 }
 
-async function showHeld() {
-  if (!knownRights()) return;
-  const what = "leases, watches and sessions";
-  const note = `Only a token for all keys can list ${what}. Keys shows when a key expires.`;
-  const held = isLimited()
-    ? element("p", { class: "soft none" }, note)
-    : nodes.json("/ui/held").then(drawHeld, (error) => notLoaded(what, error));
-  const [drawn] = await Promise.all([held, locks.update()]);
-  put("held", element("div", { class: "held" }, locks.draw(), drawn));
+/** Updates the open view and draws it. */
+function refresh() {
+  if (knownRights()) DRAWN[currentView()]?.update?.();
+  draw();
 }
+
+/** The tab of each view that has none of its own. @type {Record<string, string>} */
+const TABS = { film: "cluster", prometheus: "metrics" };
 
 function route() {
   const name = currentView();
+  routedWith = nodes.token;
   endReplay();
   if (name !== "keys") keys.close();
   delete view.dataset.name;
   for (const link of document.querySelectorAll("nav a")) {
-    const isHere = link.getAttribute("href") === `#${name === "film" ? "cluster" : name}`;
+    const isHere = link.getAttribute("href") === `#${TABS[name] ?? name}`;
     if (isHere) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   if (name === "film") showReplay(view, nodes);
+  else if (name === "prometheus") showPrometheus(view, nodes);
   else if (name === "keys") keys.show(view);
-  else if (name === "held") showHeld();
-  else if (name === "clients") clients.update();
-  else if (scene.cluster) draw();
+  else refresh();
 }
 
 /** Samples throughput and latency once a second, and draws the curves. */
 function measure() {
   if (document.body.classList.contains("old")) return;
-  if (currentView() === "held") showHeld();
-  const [id, node] = leader() ?? ["", {}];
+  const id = leaderOf(scene) ?? 0;
+  const node = scene.nodes[id] ?? {};
   const { id: same, revision = 0, at = 0 } = measure.before;
   const rate =
     same === id ? ((node.revision ?? 0) - revision) / ((performance.now() - at) / 1000) : 0;
@@ -201,29 +201,12 @@ function measure() {
   if (there) morph(there, curves);
   else part("foot").append(curves);
 }
-measure.before = { id: "", revision: 0, at: 0 };
-
-/** Runs the operator action of a clicked button. */
-view.addEventListener("click", async (event) => {
-  const button = /** @type {Element} */ (event.target).closest("[data-operate]");
-  if (!(button instanceof HTMLElement)) return;
-  try {
-    await nodes.json("/ui/operate", {
-      method: "POST",
-      body: button.dataset.operate,
-    });
-    notify(`Done: ${button.textContent}.`);
-  } catch (error) {
-    const doubt = error instanceof NoAnswer ? " The change may or may not be made." : "";
-    notify(/** @type {Error} */ (error).message + doubt, "bad");
-  }
-});
+measure.before = { id: 0, revision: 0, at: 0 };
 
 addEventListener("hashchange", route);
 startPace(() => {
   measure();
-  if (currentView() === "clients" && !document.hidden) clients.update();
-  if (scene.cluster && !document.hidden) draw();
+  if (!document.hidden) refresh();
 });
 route();
 nodes.connect();

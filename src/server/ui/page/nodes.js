@@ -7,11 +7,12 @@ import { NotExecuted } from "./client/errors.js";
 /**
  * @typedef {import("./channel.js").Failure} Failure
  * @typedef {{onUpdate: (body: any, isFirst: boolean) => void, onNeedsToken: (why: Failure) => void,
- *   onRefusal: () => void, onTick: () => void}} Page the page's callbacks
+ *   onRefusal: (why: Failure) => void, onTick: () => void}} Page the page's callbacks
  */
 
 /** How many ticks a node may see less than others before the page leaves it. */
 const GRACE_TICKS = 3;
+const THIS_MACHINE = /^(127\.0\.0\.1|\[::1\]):/;
 
 /** A request got no answer, so it may or may not have been executed. */
 export class NoAnswer extends Error {}
@@ -49,6 +50,12 @@ export class Nodes {
 
   get channels() {
     return [...this.#channels.values()];
+  }
+
+  /** Whether the other members accept a page from this address. @param {string} host */
+  isMember(host) {
+    const plain = (/** @type {string} */ address) => address.replace(THIS_MACHINE, "localhost:");
+    return this.members.some(({ client }) => plain(client) === plain(host));
   }
 
   /** @param {string} token */
@@ -92,7 +99,8 @@ export class Nodes {
   /** @param {Failure} why */
   #onRefusal(why) {
     this.members = why.members ?? this.members;
-    if (!["unauthenticated", "permission_denied"].includes(why.code)) return this.page.onRefusal();
+    const isAboutToken = ["unauthenticated", "permission_denied"].includes(why.code);
+    if (!isAboutToken) return this.page.onRefusal(why);
     this.needsToken = true;
     this.#listenTo([]);
     this.page.onNeedsToken(why);
@@ -140,10 +148,10 @@ export class Nodes {
    * Sends an HTTP request to the connected node.
    * @param {string} path
    * @param {RequestInit} [request]
+   * @param {string} [host] another node to ask
    * @returns {Promise<Response>}
    */
-  async ask(path, request) {
-    const { host } = this;
+  async ask(path, request, host = this.host) {
     const headers = this.token ? { authorization: `Bearer ${this.token}` } : undefined;
     try {
       return await fetch(`${location.protocol}//${host}${path}`, {
@@ -163,6 +171,12 @@ export class Nodes {
   async json(...request) {
     return bodyOf(await this.ask(...request));
   }
+
+  /** Like `json`, for an answer in plain text. @param {string} path @returns {Promise<string>} */
+  async text(path) {
+    const answer = await this.ask(path);
+    return answer.ok ? answer.text() : bodyOf(answer);
+  }
 }
 
 /** @param {Response} answer */
@@ -170,6 +184,6 @@ async function bodyOf(answer) {
   const body = await answer.json();
   if (answer.ok) return body;
   const { code, message } = body;
-  if (code !== "permission_denied") throw new Error(message);
-  throw Object.assign(new NotExecuted(code, message), { message });
+  const error = code === "permission_denied" ? new NotExecuted(code, message) : new Error();
+  throw Object.assign(error, { message, status: answer.status });
 }

@@ -7,6 +7,7 @@ import { overrideHeader } from "./header.js";
 import { NoAnswer } from "./nodes.js";
 import { drawProof } from "./proof.js";
 import { Remote } from "./remote.js";
+import { mayOperate } from "./token.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
 /** @typedef {import("./nodes.js").Nodes} Nodes */
@@ -52,15 +53,12 @@ export class Play {
       change: (event) => this.send(`load ${event.target.value}`),
     });
     const tools = [this.heal, this.start, this.button("Add a node", "add"), this.load];
+    this.actions = new Actions(scene, (command) => this.send(command));
     panel.append(
-      new Actions((command) => this.send(command)).row,
+      this.actions.row,
       element("div", { class: "tools" }, ...tools, this.commandForm()),
       this.reply,
     );
-    // A key that is held down must not kill one leader after another.
-    panel.addEventListener("keydown", (event) => {
-      if (event.repeat && event.key === "Enter") event.preventDefault();
-    });
     setInterval(() => {
       if (scene.faults && isDisconnected()) redraw();
     }, INTERVAL);
@@ -111,7 +109,8 @@ export class Play {
     this.showLine(state && this.lineFor(state));
     const hasEnded = this.line === LINES.ended;
     scene.faults = hasEnded ? NOTHING_RUNS : state?.faults;
-    this.panel.toggleAttribute("hidden", !state || hasEnded);
+    this.panel.toggleAttribute("hidden", !state || hasEnded || !mayOperate());
+    this.actions.update();
     if (!state) return this.proof.remove();
     if (!isDisconnected()) remote.connect();
     if (!this.proof.isConnected) document.getElementById("foot")?.append(this.proof);

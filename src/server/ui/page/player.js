@@ -83,7 +83,11 @@ export class Player {
   controls() {
     /** @param {string} label @param {string} sign @param {number} by */
     const stepper = (label, sign, by) =>
-      element("button", { "aria-label": label, click: () => this.goTo(this.place + by) }, sign);
+      element(
+        "button",
+        { "aria-label": label, "data-repeats": true, click: () => this.goTo(this.place + by) },
+        sign,
+      );
     const ticks = this.replay.steps.map(({ at }) =>
       shape("circle", { cx: `${(at / this.length) * 100}%`, cy: 3, r: 2.5 }),
     );

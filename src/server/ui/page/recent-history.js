@@ -16,6 +16,7 @@ import { remembered } from "./memory.js";
 
 /** The most events after the last failover that the Cluster view lists. */
 const RECENT = 3;
+const RAFT_NOTE = "the failovers that the nodes remember, and the newest 100 other events";
 
 /** Newest first. @returns {Row[]} */
 function historyRows() {
@@ -30,16 +31,6 @@ function ago(ms) {
   return `${Math.floor(ms / 3_600_000)} h ago`;
 }
 
-/** A redraw reuses elements by position, but an unfolded entry must stay open when it moves. */
-function keepUnfolded() {
-  const folds = () => [...document.querySelectorAll("details")].filter((it) => it.dataset.entry);
-  const open = folds().flatMap((fold) => (fold.open ? [fold.dataset.entry] : []));
-  if (open.length === 0) return;
-  queueMicrotask(() => {
-    for (const fold of folds()) fold.open = open.includes(fold.dataset.entry);
-  });
-}
-
 /** @param {Row} row @param {string} title */
 function drawDetails({ key, details = [] }, title) {
   const steps = details.map(([ms, text]) =>
@@ -47,7 +38,7 @@ function drawDetails({ key, details = [] }, title) {
   );
   return element(
     "details",
-    { "data-entry": key },
+    { "data-id": key },
     element("summary", {}, title),
     element("ol", {}, ...steps),
   );
@@ -68,8 +59,9 @@ function drawFailover(row, href) {
 /** @param {Row} row */
 function drawRow(row) {
   const time = element("time", {}, clock(row.at));
-  if (row.term) return element("li", {}, time, drawFailover(row, `#film/${row.term}`));
-  return element("li", {}, time, row.details ? drawDetails(row, row.text) : row.text);
+  const id = { "data-id": row.key };
+  if (row.term) return element("li", id, time, drawFailover(row, `#film/${row.term}`));
+  return element("li", id, time, row.details ? drawDetails(row, row.text) : row.text);
 }
 
 /** @param {Row[]} rows */
@@ -77,10 +69,10 @@ const drawList = (rows) => element("ol", { class: "events" }, ...rows.map(drawRo
 
 /** The history's part of the Cluster view. @param {Scene} scene */
 export function drawRecentHistory(scene) {
-  keepUnfolded();
   const rows = historyRows();
   const last = rows.find((row) => row.term);
-  const recent = (last ? rows.slice(0, rows.indexOf(last)) : rows).slice(0, RECENT);
+  const recent = last ? rows.slice(0, rows.indexOf(last)) : rows;
+  const more = recent.length - RECENT;
   const when = last && scene.story ? `${ago(scene.story.now - last.at)}, at ${clock(last.at)}` : "";
   return element(
     "div",
@@ -89,20 +81,20 @@ export function drawRecentHistory(scene) {
     last ? drawFailover(last, "#film") : element("a", { href: "#film" }, "Look for a replay"),
     drawBands(scene.story && remembered()),
     element("h2", { hidden: recent.length === 0 }, last ? "Since that change" : "Events"),
-    drawList(recent),
+    drawList(recent.slice(0, RECENT)),
+    more > 0 ? element("a", { href: "#events" }, `${more} more in Events`) : "",
   );
 }
 
 /** The Events view. @param {Scene} scene @param {Element} timeline */
 export function drawEvents(scene, timeline) {
-  keepUnfolded();
   const rows = historyRows();
   return element(
     "div",
     { class: "story" },
     drawBands(scene.story && remembered()),
     timeline,
-    element("h2", {}, "Raft", element("small", {}, "since the nodes were started")),
+    element("h2", {}, "Raft", element("small", {}, RAFT_NOTE)),
     drawList(rows),
   );
 }

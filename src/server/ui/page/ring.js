@@ -92,7 +92,7 @@ function drawNode(node, at, answers) {
     "g",
     {
       class: `${absent} ${asks} ${colour(node.term)}`,
-      ...(answers && { "data-node": node.id, ...button(label) }),
+      ...(answers && { "data-node": node.id, "data-id": node.id, ...button(label) }),
     },
     ...drawBody(node, at, leads),
     shape("text", { class: "name", x: at.x, y: at.y + (leads ? 8 : 0) }, `n${node.id}`),
@@ -174,9 +174,10 @@ function drawLink(link, a, b, answers) {
   const ends = { x1: start.x, y1: start.y, x2: end.x, y2: end.y };
   const state = link.blocked ? "cut blocked" : link.cut ? "cut" : "";
   const label = `The link between n${link.from} and n${link.to} ${blockage(link)}`.trim();
+  const id = [link.from, link.to].sort().join();
   const group = shape(
     "g",
-    answers ? { "data-link": `${link.from} ${link.to}`, ...button(label) } : {},
+    answers ? { "data-link": `${link.from} ${link.to}`, "data-id": id, ...button(label) } : {},
     shape("line", { class: `link ${state} ${link.faint ? "faint" : ""}`, ...ends }),
   );
   if (answers) group.append(shape("line", { class: "wide", ...ends }));

@@ -2,7 +2,7 @@
 
 import { notify } from "./notice.js";
 
-const VIEWS = ["cluster", "keys", "clients", "members", "held", "metrics", "events", "film"];
+const VIEWS = "cluster keys queues clients members held metrics events film prometheus".split(" ");
 /** Other names for views: people also type the labels that they see on the page. */
 const ALIASES = new Map([
   ["", "cluster"],

@@ -1,7 +1,6 @@
 // The timeline of all nodes, as `quorate events` prints it, and the facts of the first view.
 
 import { element } from "./draw.js";
-import { notLoaded } from "./key-parts.js";
 
 /**
  * @typedef {{is_limited: boolean, nodes: {node: number, missing: string | null}[],
@@ -9,53 +8,32 @@ import { notLoaded } from "./key-parts.js";
  */
 
 const PAUSE_MS = 3000;
-/** The most rows. `quorate events` has the others. */
 const ROWS = 200;
 
 /** @param {number} ms */
 const date = (ms) => new Date(ms).toLocaleString("sv");
 
-export class Timeline {
-  /** Draws the last answer. */
-  draw = () => element("div");
-  #dueAt = 0;
+/** @param {import("./nodes.js").Nodes} nodes @returns {import("./paging.js").Source} */
+export const timelineSource = (nodes) => ({
+  title: "Timeline",
+  note: "newest first",
+  size: ROWS,
+  pauseMs: PAUSE_MS,
+  load: async ({ skip }) => pageOf(await nodes.json("/v1/events"), skip),
+  draw: (events) => element("ol", { class: "timeline" }, ...events.map(drawEvent)),
+});
 
-  /** @param {import("./nodes.js").Nodes} nodes */
-  constructor(nodes) {
-    this.nodes = nodes;
-  }
-
-  async update() {
-    if (performance.now() < this.#dueAt) return;
-    this.#dueAt = Infinity;
-    try {
-      const answer = await this.nodes.json("/v1/events");
-      this.draw = () => drawTimeline(answer);
-    } catch (error) {
-      this.draw = () => notLoaded("the timeline", error);
-    }
-    this.#dueAt = performance.now() + PAUSE_MS;
-  }
-}
-
-/** @param {Events} answer */
-function drawTimeline({ is_limited: isLimited, nodes, events }) {
+/** @param {Events} answer @param {number} skip */
+function pageOf({ is_limited: isLimited, nodes, events }, skip) {
   const notes = nodes.flatMap(({ node, missing }) => (missing ? `n${node} ${missing}` : []));
   if (isLimited) notes.push("your token sees only events about the nodes");
-  if (events.length > ROWS) notes.push("quorate events has older ones");
-  const rows = events
-    .slice(-ROWS)
-    .reverse()
-    .map(({ time_ms: ms, node, kind, text }) =>
-      element("li", {}, element("time", {}, `${date(ms)} n${node} ${kind}`), text),
-    );
-  return element(
-    "div",
-    {},
-    element("h2", {}, "Timeline", element("small", {}, ["newest first", ...notes].join("; "))),
-    element("ol", { class: "timeline" }, ...rows),
-  );
+  const rows = events.reverse().slice(skip, skip + ROWS);
+  return { rows, all: events.length, note: notes.join("; ") };
 }
+
+/** @param {Events["events"][0]} event */
+const drawEvent = ({ time_ms: ms, node, kind, text }) =>
+  element("li", {}, element("time", {}, `${date(ms)} n${node} ${kind}`), text);
 
 /** The quota, the backups and the certificates. @param {import("./main.js").Scene} scene */
 export function drawFacts(scene) {

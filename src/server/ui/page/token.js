@@ -9,6 +9,10 @@ import { element } from "./draw.js";
 /** Assumed without a token, or if the node reports no rights. The node still checks requests. */
 const UNLIMITED = { name: "", role: "operator", prefixes: [] };
 
+const UNCHECKED =
+  "This node does not know your token, and has no leader to ask whether it is new. " +
+  "Check the token, and enter it again.";
+
 /** Undefined until a node has accepted the page. @type {Rights | undefined} */
 let rights;
 
@@ -32,7 +36,7 @@ export async function loadRights(nodes) {
     ? await nodes.json("/ui/rights").catch(() => rights ?? UNLIMITED)
     : UNLIMITED;
   rights = loaded;
-  document.body.classList.toggle("no-operator", !mayOperate());
+  part("unchecked")?.remove();
   if (!nodes.token) return part("signed")?.remove();
   const label = loaded.name ? `Token: ${loaded.name} (${loaded.role})` : "Token";
   showButton(label, () => openDialog(nodes, "Use another token", ""));
@@ -46,12 +50,21 @@ export function askForToken(nodes, refusal) {
   // The advice at the end of the message is for the command line.
   const why = nodes.token ? `Not accepted: ${refusal.replace(/: see --.*/, "")}.` : "";
   const ask = () => openDialog(nodes, "This cluster asks for a token", why);
+  part("unchecked")?.remove();
   showButton("Enter a token", ask);
   ask();
 }
 
-/** For other refusals. A node without a leader may be unable to say that it wants a token. */
-export function offerToken(/** @type {Nodes} */ nodes) {
+/**
+ * For other refusals. A node without a leader may be unable to say that it wants a token, or that
+ * this one is wrong: it may be new.
+ * @param {Nodes} nodes
+ * @param {import("./channel.js").Failure} refusal
+ */
+export function offerToken(nodes, { code }) {
+  if (nodes.token && ["no_leader", "timeout"].includes(code) && !part("unchecked")) {
+    part("view").before(element("p", { id: "unchecked", class: "bad", role: "alert" }, UNCHECKED));
+  }
   const label = "Enter a token";
   if (part("signed")?.textContent === label) return;
   showButton(label, () => openDialog(nodes, label, ""));
@@ -79,6 +92,7 @@ function openDialog(nodes, title, why) {
   part("ask-cancel").onclick = () => dialog.close();
   dialog.onsubmit = () => {
     rights = undefined;
+    part("unchecked")?.remove();
     nodes.setToken(field.value.trim());
     field.value = "";
   };

@@ -1,7 +1,8 @@
 // Formats keys and values for display.
 
+import { sameBytes } from "./client/wire.js";
 import { element } from "./draw.js";
-import { BOM, indentedLines, isJson } from "./json.js";
+import { BOM, indented, isJson } from "./json.js";
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -106,8 +107,28 @@ export function laidOut(value, form) {
   const text = asText(value);
   if (text === undefined || isHex(value, form)) return hex(value);
   if (!isIndented(text, form)) return text;
-  const lines = indentedLines(text).map((line) => line.text);
-  return (text.startsWith(BOM) ? BOM : "") + lines.join("\n");
+  return (text.startsWith(BOM) ? BOM : "") + indented(text);
+}
+
+/**
+ * The texts that stand for two values in a comparison, and what those leave unsaid. JSON with lines
+ * of its own is never indented anew, so each line that is shown is a line that is stored.
+ * @param {Uint8Array | undefined} before
+ * @param {Uint8Array | undefined} after
+ * @param {string} form
+ */
+export function comparedTexts(before, after, form) {
+  const textsIn = (/** @type {string} */ chosen) =>
+    [before, after].map((value) => value && laidOut(value, chosen));
+  const texts = textsIn(form.replace("json", "auto"));
+  if (!before || !after || ["hex", "text"].includes(form)) return { texts, note: "" };
+  // Indenting hides a change of the spaces.
+  const looksSame = texts[0] === texts[1] && !sameBytes(before, after);
+  if (looksSame) return { texts: textsIn("text"), note: "" };
+  const [was, is] = [before, after].map((value) => /[\r\n]/.test(asText(value)?.trim() ?? ""));
+  const isHidden = was !== is && isJson(asText(was ? after : before) ?? "");
+  const note = is ? "stored on several lines instead of one" : "stored on one line, not on several";
+  return { texts, note: isHidden ? note : "" };
 }
 
 /**
