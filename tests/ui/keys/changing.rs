@@ -66,10 +66,12 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
     browser.open(&format!("http://{}/ui/#keys/a", cluster.endpoint(1))).await;
     write(&mut browser, "second").await;
     delete(&mut browser).await;
-    for value in ["second", "first"] {
-        press(&mut browser, "Undo").await;
-        until_shown(&mut browser, value).await;
-    }
+    press(&mut browser, "Undo").await;
+    until_shown(&mut browser, "second").await;
+    // This button has taken the first one's place, so a slow double click would reach it.
+    press(&mut browser, "Undo").await;
+    agree(&mut browser, "Its earlier value returns.").await;
+    until_shown(&mut browser, "first").await;
 
     // Undo is refused after a later write, even if that wrote the same value.
     write(&mut browser, "third").await;
@@ -85,6 +87,7 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
     until_text(&mut browser, "Somebody else wrote it").await;
     client.delete("a").await.unwrap();
     press(&mut browser, "Undo").await;
+    agree(&mut browser, "Undo the change of a?").await;
     until_text(&mut browser, "Somebody else deleted it").await;
     assert_eq!(stored().await, None);
 

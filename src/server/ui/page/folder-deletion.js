@@ -71,7 +71,8 @@ export class FolderDeletion {
       const body = await answer.json();
       if (answer.ok) {
         store.awaitRevision(body.revision);
-        return this.#done(count, body);
+        // If no key was left, this may answer the browser's own repeat of the request.
+        return body.deleted > 0 ? this.#done(count, body) : this.#unknown(count);
       }
       if (isRefusal(answer)) return this.#refused(new Error(body.message));
     } catch {
@@ -88,7 +89,6 @@ export class FolderDeletion {
       const rest = `${countOf(left, "key")} left: added or changed after the count.`;
       words.push(element("b", {}, rest), " ");
     }
-    if (deleted === 0) return words;
     return [...words, ...(noUndo ? ["That cannot be undone."] : this.#undo(revision - 1))];
   }
 

@@ -91,8 +91,11 @@ export class Changes {
     const { key, before, after, revision } = done;
     const { store } = this.keys;
     const question = ["Undo the change of ", keyName(key), "?"];
-    const effect = `${before ? "Its earlier value returns" : "That deletes it"}. ${STILL_EDITED}`;
-    if (this.keys.isEdited(key) && !(await ask(question, "Undo it", effect))) return;
+    const isEdited = this.keys.isEdited(key);
+    const result = before ? "Its earlier value returns." : "That deletes it.";
+    const effect = isEdited ? `${result} ${STILL_EDITED}` : result;
+    // An earlier change's Undo takes the place of the one that was just pressed.
+    if ((isEdited || done !== this.#newest) && !(await ask(question, "Undo it", effect))) return;
     const revert = async () => {
       // An absent key has no revision to compare: it may have been created and deleted again.
       const wasRecreated = !after && (await store.deletions(key, revision + 1)).length > 0;

@@ -2,8 +2,7 @@
 
 import { lag, leaderOf, together } from "./cluster.js";
 import { element } from "./draw.js";
-import { sentence } from "./key-parts.js";
-import { isRefusal, operate } from "./operate.js";
+import { isRefusal, operate, reasonOf } from "./operate.js";
 import { ask } from "./question.js";
 import { table } from "./tables.js";
 import { mayOperate } from "./token.js";
@@ -186,7 +185,7 @@ export class Members {
       return undefined;
     } catch (error) {
       const verdict = isRefusal(error) ? `n${id} made none.` : `The outcome on n${id} is unknown.`;
-      return `${verdict} ${sentence(error)}`;
+      return `${verdict} ${reasonOf(error)}`;
     }
   }
 }

@@ -21,6 +21,7 @@ const last = {
   click: undefined,
   /** After a click, too, a key would reach whatever has the focus by then. */
   time: -Infinity,
+  isPointed: false,
 };
 /** Where the pointer rests, and when a redraw last put another control there. */
 let rest = /** @type {(Spot & {changedAt: number}) | undefined} */ (undefined);
@@ -72,6 +73,7 @@ function screenClick(event) {
   }
   if (mayRepeat(event)) return;
   last.time = event.timeStamp;
+  last.isPointed = isPointed;
   if (isPointed) last.click = { ...spotOf(event), time: event.timeStamp };
   if (isRepeat && event.isTrusted) return drop(event);
   if (isPointed && follows(event, rest?.changedAt)) {
@@ -80,10 +82,17 @@ function screenClick(event) {
   }
 }
 
+/** Whether a key only types text, and so cannot repeat a click. @param {KeyboardEvent} event */
+function isTyping({ target, key, ctrlKey, metaKey }) {
+  if (ctrlKey || metaKey) return false;
+  const isLine = target instanceof HTMLInputElement && target.selectionEnd !== null;
+  return target instanceof HTMLTextAreaElement || (isLine && key === " ");
+}
+
 /** @param {KeyboardEvent} event */
 function screenKey(event) {
   if (MODIFIERS.includes(event.key) || mayRepeat(event)) return;
-  if (event.key !== "Enter" && event.key !== " ") {
+  if ((event.key !== "Enter" && event.key !== " ") || (last.isPointed && isTyping(event))) {
     last.time = -Infinity;
     return;
   }

@@ -127,7 +127,8 @@ async function change({ nodes, name, reload }, query, what, done) {
   await operate(what, async () => {
     const path = `/v1/queues/${encodeURIComponent(name)}?${query}`;
     const { item } = await nodes.json(path, { method: "POST" });
-    if (!item) return [`Did not ${what}: it was gone already.`, "soft"];
+    // This may answer the browser's own repeat of the request.
+    if (!item) return [`Asked to ${what}: it is gone, by this request or another.`, "soft"];
     return item.state === "taken" ? [`Did not ${what}: a worker has taken it.`, "bad"] : [done];
   });
   reload();
