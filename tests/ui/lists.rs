@@ -82,7 +82,9 @@ async fn dead_items_are_paged_retried_and_removed_as_the_token_allows() {
     press(&mut browser, "Remove").await;
     run("queue remove mail/dead 27");
     browser.click("#question .danger").await;
-    browser.until(&format!("{told}.endsWith('by this request or another.') && {ROWS} === 25")).await;
+    browser
+        .until(&format!("{told}.endsWith('by this request or another.') && {ROWS} === 25"))
+        .await;
     browser.look(Look { width: 390, height: 844, dark: false }).await;
     assert_eq!(browser.value(FAULTS).await, "");
 }

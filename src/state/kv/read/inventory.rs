@@ -6,14 +6,12 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound;
 
 use quorate_protocol::types::{LeaseId, TokenId};
-use quorate_protocol::wire::client::Lease;
 use quorate_protocol::wire::client::rights::Rights;
 
 use crate::kv::access::Access;
 use crate::kv::data::Data;
 use crate::kv::data::leases::LEASE_BYTES;
 use crate::kv::history::History;
-use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::queues::failure_room::counted_bytes;
 use crate::kv::sessions::SessionSummary;
 use crate::kv::sessions::Sessions;
@@ -102,17 +100,6 @@ impl<'a> Inventory<'a> {
             Holder { session: id.get(), token, left_ms, ttl_ms }
         });
         holders.collect()
-    }
-
-    pub(in crate::kv) fn held(&self, most: usize, most_keys: usize) -> Vec<(Lease, u64)> {
-        let leases = self.data.leases();
-        let listed = leases.list(None, self.sessions.clock_ms()).into_iter().take(most);
-        let with_keys = |lease: Lease| {
-            let id = LeaseId::new(lease.lease)?;
-            let keys = leases.keys_of(id).take(most_keys).map(SmallBytes::bytes).collect();
-            Some((Lease { keys: Some(keys), ..lease }, leases.key_count(id)))
-        };
-        listed.filter_map(with_keys).collect()
     }
 
     pub(in crate::kv) fn usage(

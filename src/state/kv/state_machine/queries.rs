@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_protocol::types::{Index, LeaseId, Membership, Position, SessionId, StoreId, TokenId};
 use quorate_protocol::wire::client::rights::Rights;
-use quorate_protocol::wire::client::{Failure, Get, Lease, OpResult, QueueCounts, Range};
+use quorate_protocol::wire::client::{Failure, Get, OpResult, QueueCounts, Range};
 
 use super::StateMachine;
 use crate::fair_shares::{Shareholder, Shares};
@@ -352,12 +352,6 @@ impl StateMachine {
     #[must_use]
     pub fn holders(&self, most: usize) -> Vec<Holder> {
         self.inventory().holders(most)
-    }
-
-    /// Lists up to `most` leases, each with its first keys and the number of all.
-    #[must_use]
-    pub fn held(&self, most: usize, most_keys: usize) -> Vec<(Lease, u64)> {
-        self.inventory().held(most, most_keys)
     }
 
     /// Plans to delete the keys under these prefixes, except those that were written after the

@@ -122,12 +122,6 @@ fn sessions_and_leases_are_listed_with_their_times_and_sizes() {
     let holders: Vec<_> =
         state.holders(9).iter().map(|it| [it.session, it.ttl_ms, it.left_ms]).collect();
     assert_eq!(holders, [[first, 1_000, 900], [second, 2_000, 1_900]]);
-    let held: Vec<_> = state
-        .held(1, 1)
-        .into_iter()
-        .map(|(it, all)| (it.lease, it.left_ms, it.keys, all))
-        .collect();
-    assert_eq!(held, [(7, Some(800), Some(vec![bytes("k1")]), 2)]);
     let holdings: Vec<_> =
         state.holdings().iter().map(|it| (it.part, it.count, it.largest)).collect();
     assert_eq!(holdings, [("sessions", 2, Some(first)), ("leases", 2, None)]);
