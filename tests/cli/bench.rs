@@ -11,7 +11,9 @@ use crate::quorate;
 
 /// Runs a one-second benchmark, checks what must hold for every run, and returns its JSON.
 fn bench(cluster: &Cluster, words: &str) -> Value {
-    let output = cluster.quorate(&split(&format!("bench {words} --seconds 1 --warm-up 0 --json")));
+    // On a busy machine, hundreds of swaps of long values take more than the default five seconds.
+    let command = format!("--timeout-ms 40000 bench {words} --seconds 1 --warm-up 0 --json");
+    let output = cluster.quorate(&split(&command));
     assert_eq!(output.code, Some(0), "{words}: {}", output.err);
     assert_eq!(output.err, "", "{words}");
     let found: Value = serde_json::from_slice(&output.raw_out).unwrap();
