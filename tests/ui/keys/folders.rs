@@ -105,16 +105,22 @@ async fn a_deletion_with_an_unknown_outcome_offers_the_command_too() {
     put_numbered(&cluster.client().await, "a/", 20).await;
     let before = cluster.quorate(&["export"]).success();
     browser.open(&format!("http://{}/ui/#keys/a/", cluster.endpoint(1))).await;
-    press(&mut browser, "Delete folder").await;
-    until_text(&mut browser, "hold 20 keys").await;
-    let lose_answers = "((send) => void (window.fetch = (url, request) => send(url, request).then(\
-        (answer) => request.method === 'DELETE' ? Promise.reject(new TypeError()) : answer)))(fetch)";
-    browser.value(lose_answers).await;
-    press(&mut browser, "Delete 20 keys").await;
-    until_text(&mut browser, "The outcome is unknown. The 20 keys in a/ may have been").await;
-    assert_eq!(cluster.quorate(&["ls"]).success(), "");
-    run_offered_command(&mut browser, &cluster).await;
-    assert_eq!(cluster.quorate(&["export"]).success(), before);
+    // If its connection closes, a browser either fails the request, or silently sends it again.
+    for instead in ["Promise.reject(new TypeError())", "send(url, request)"] {
+        reload(&mut browser).await;
+        press(&mut browser, "Delete folder").await;
+        until_text(&mut browser, "hold 20 keys").await;
+        let lose_answers = format!(
+            "((send) => void (window.fetch = (url, request) => send(url, request).then(\
+             (answer) => request.method === 'DELETE' ? {instead} : answer)))(fetch)"
+        );
+        browser.value(&lose_answers).await;
+        press(&mut browser, "Delete 20 keys").await;
+        until_text(&mut browser, "The outcome is unknown. The 20 keys in a/ may have been").await;
+        assert_eq!(cluster.quorate(&["ls"]).success(), "");
+        run_offered_command(&mut browser, &cluster).await;
+        assert_eq!(cluster.quorate(&["export"]).success(), before);
+    }
 }
 
 #[tokio::test]
