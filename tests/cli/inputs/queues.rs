@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::Queue;
+use quorate_harness::json::Gateway;
 use quorate_harness::{Setup, TIMEOUT, wait_for, wait_until};
 use serde_json::Value;
 
@@ -83,7 +84,7 @@ async fn items_are_removed_only_if_all_exist_and_taken_ones_only_by_force() {
 }
 
 #[test]
-fn a_key_shows_its_time_and_is_extended_and_each_write_with_a_time_is_one_entry() {
+fn a_key_shows_its_time_and_is_extended_and_no_write_with_a_time_asks_for_a_lease() {
     let shell = Shell::new();
     shell.ok("quorate put lasting 1; quorate put n 1; quorate incr n --ttl 1h");
     assert_eq!(shell.ok("quorate touch lasting; quorate ttl lasting"), "never\n");
@@ -96,13 +97,13 @@ fn a_key_shows_its_time_and_is_extended_and_each_write_with_a_time_is_one_entry(
     shell.write("txn", "\nput c 1 --ttl 1h\nincr d --ttl 1h\nenqueue mails x\n");
     shell.ok("quorate txn txn; quorate cas e 1 --expect-absent --ttl 1h");
     assert!(["c", "d", "e"].iter().all(|key| shell.left_ms(key) > 0));
-    // The leader's own entries may come between those of two commands, but not every time.
-    let entries_between = |line: &str| {
-        let [first, second] = [(); 2].map(|()| shell.json(line)["index"].as_u64().unwrap());
-        second - first
-    };
-    let plain = (0..4).map(|_| entries_between("put a 1")).min().unwrap();
-    wait_until("as few entries", || entries_between("put a 1 --ttl 1h") <= plain);
+    shell.ok("quorate put a 1 --ttl 1h");
+    // The log's indexes cannot show this, since the leader adds entries of its own at any time.
+    let (_, metrics) = Gateway::at(shell.cluster.endpoint(1)).get("/metrics");
+    for operation in ["lease_grant", "lease_end_when_empty", "lease_revoke"] {
+        let none = format!("quorate_client_requests_total{{operation=\"{operation}\"}} 0\n");
+        assert!(metrics.as_str().unwrap().contains(&none), "{operation}");
+    }
 }
 
 #[test]
