@@ -7,7 +7,16 @@ use std::process::ExitCode;
 use quorate::cli;
 use quorate::cli::args::{Cli, parsing, value_parsers};
 use quorate::cli::shared::output::exit;
-use quorate_allocator as _;
+
+#[cfg(all(unix, feature = "jemalloc"))]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// glibc does not reuse memory that one thread has allocated and another has freed, so the quota
+/// would not keep a node within its limit.
+#[cfg(not(all(unix, feature = "jemalloc")))]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     cli::shared::job::become_guardian_if_asked();
