@@ -1,7 +1,11 @@
 // Runs in the page for presses.rs: finds its buttons, and records what presses do.
 
-/** The requests that change something, and the clicks that the page has not stopped. */
-window.seen = { requests: [], clicks: 0 };
+/**
+ * The requests that change something, and the clicks that the page has not stopped. A click misses
+ * if it comes first, and a redraw has moved the button away. It then does nothing that could repeat.
+ */
+const nothing = () => ({ requests: [], clicks: 0, misses: 0 });
+window.seen = nothing();
 /** Whether the playground gets a harmless command instead of one that the cluster would not survive. */
 window.spares = true;
 const pressed = new Set();
@@ -20,7 +24,10 @@ WebSocket.prototype.send = function (data) {
   send.call(this, isCommand && spares && !/^(kill|start)/.test(data) ? "cost" : data);
 };
 
-document.addEventListener("click", ({ isTrusted }) => (seen.clicks += isTrusted));
+document.addEventListener("click", ({ isTrusted, target }) => {
+  const misses = seen.clicks === 0 && !target.closest("button, summary, a[href], [role=button]");
+  seen[misses ? "misses" : "clicks"] += isTrusted;
+});
 
 const buttons = (within) => [...document.querySelectorAll(`${within} button`)];
 
@@ -34,7 +41,7 @@ window.aim = (button) => {
   button.scrollIntoView({ block: "center" });
   button.focus();
   const { x, y, width, height } = button.getBoundingClientRect();
-  window.seen = { requests: [], clicks: 0 };
+  window.seen = nothing();
   return { label: button.textContent, x: x + width / 2, y: y + height / 2 };
 };
 

@@ -113,7 +113,7 @@ impl Operator {
             let time = SystemTime::now();
             self.press(aim, way, time).await;
             // The page ignores a click if it has just moved under the pointer.
-            if way != Way::Mouse || self.browser.value("seen.clicks").await != 0 {
+            if way != Way::Mouse || self.browser.value("seen.clicks + seen.misses").await != 0 {
                 break time;
             }
         };
