@@ -1,11 +1,10 @@
 //! Chooses which of the steps that few commits can break run for this commit.
 
 use crate::shell;
-use crate::steps::{SHORTER_SLOW, Step};
+use crate::steps::{SLOW_IN_TURNS, Step};
 
 /// Each of these steps runs when a path with one of its prefixes has changed, and otherwise in turn.
-/// For `slow`, that concerns only its longest tests.
-const RARE: [(&str, &[&str]); 4] = [
+const RARE: [(&str, &[&str]); 3] = [
     ("bugs", &[".ci/bugs", "docs/design/reliability.json", "src/sim/"]),
     (
         "kubernetes",
@@ -39,28 +38,14 @@ const RARE: [(&str, &[&str]); 4] = [
             "src/main.rs",
             "src/net/Cargo.toml",
             "src/protocol/Cargo.toml",
-            "src/state/Cargo.toml",
             "src/sync/Cargo.toml",
             "src/tools/etcd_launcher/",
             "src/tools/playground/",
         ],
     ),
-    (
-        "slow",
-        &[
-            ".ci/slow",
-            ".config/",
-            "actors/runtime/",
-            "src/backup/",
-            "src/core/wal/",
-            "src/core/wire/",
-            "src/node/",
-            "src/state/",
-            "src/store/",
-            "tests/",
-        ],
-    ),
 ];
+/// Each turn also has a group of the longest tests, in `.ci/slow`. The last turn has only that.
+const TURNS: usize = RARE.len() + 1;
 
 /// Prints the number of commits, and then the changed paths, also uncommitted ones.
 const HISTORY: &str = "git rev-list --count HEAD; \
@@ -73,20 +58,15 @@ pub(crate) fn keep_due(steps: &mut Vec<&Step>) {
     let mut lines = history.lines();
     let Some(commits) = lines.next().and_then(|count| count.parse().ok()) else { return };
     for name in left_out(commits, &lines.collect::<Vec<_>>()) {
-        let why = "its files are unchanged, and it is not its turn";
-        if name == SHORTER_SLOW.name {
-            println!("{name} leaves out its longest tests: {why}");
-            steps.iter_mut().filter(|step| step.name == name).for_each(|it| *it = &SHORTER_SLOW);
-        } else {
-            println!("{name} is left out: {why}");
-            steps.retain(|step| step.name != name);
-        }
+        println!("{name} is left out: its files are unchanged, and it is not its turn");
+        steps.retain(|step| step.name != name);
     }
+    steps.iter_mut().filter(|it| it.name == SLOW_IN_TURNS.name).for_each(|it| *it = &SLOW_IN_TURNS);
 }
 
 fn left_out(commits: usize, changed: &[&str]) -> Vec<&'static str> {
     let has_changed = |prefix: &&str| changed.iter().any(|path| path.starts_with(prefix));
-    let others = RARE.iter().enumerate().filter(|(turn, _)| *turn != commits % RARE.len());
+    let others = RARE.iter().enumerate().filter(|(turn, _)| *turn != commits % TURNS);
     let unchanged = others.filter(|(_, (_, prefixes))| !prefixes.iter().any(has_changed));
     unchanged.map(|(_, (name, _))| *name).collect()
 }
@@ -98,9 +78,9 @@ mod tests {
 
     #[test]
     fn a_rare_step_runs_in_its_turn_and_whenever_its_files_change() {
-        assert_eq!(left_out(40, &["README.md"]), ["kubernetes", "packages", "slow"]);
-        assert_eq!(left_out(41, &["README.md"]), ["bugs", "packages", "slow"]);
-        assert_eq!(left_out(42, &[]), ["bugs", "kubernetes", "slow"]);
+        assert_eq!(left_out(40, &["README.md"]), ["kubernetes", "packages"]);
+        assert_eq!(left_out(41, &["README.md"]), ["bugs", "packages"]);
+        assert_eq!(left_out(42, &[]), ["bugs", "kubernetes"]);
         assert_eq!(left_out(43, &["README.md", "src/sim/lib.rs"]), ["kubernetes", "packages"]);
         assert_eq!(left_out(40, &["packaging/container/test", "src/store/lib.rs"]), [""; 0]);
     }

@@ -154,9 +154,8 @@ const SLOW: Step = Step {
     work: Work::Line(".ci/slow"),
 };
 
-/// Runs in place of `slow` unless its longest tests are [due](crate::due_steps).
-pub(crate) static SHORTER_SLOW: Step =
-    Step { work: Work::Line(".ci/slow --profile shorter"), ..SLOW };
+/// Runs in place of `slow` when only what is [due](crate::due_steps) runs.
+pub(crate) static SLOW_IN_TURNS: Step = Step { work: Work::Line(".ci/slow --in-turns"), ..SLOW };
 
 /// A debug build does without the release's tools.
 const PACKAGING: &[Need] = PACKAGING_A_RELEASE.split_last().expect("it is not empty").1;
