@@ -6,6 +6,8 @@
 export const warnerOf = new WeakMap();
 /** @type {WeakMap<Lease, string>} What would be lost with each lease, until that is reported. */
 const subjects = new WeakMap();
+/** @type {WeakMap<Lease, number>} How many unanswered requests may have ended each lease. */
+const endings = new WeakMap();
 
 /**
  * Makes a later loss of the lease a warning.
@@ -30,5 +32,19 @@ export function expectEnd(lease) {
 
 /** @param {Lease} lease */
 export function reportLoss(lease) {
-  expectEnd(lease)();
+  if (!endings.get(lease)) expectEnd(lease)();
+}
+
+/**
+ * Holds back the warning while a request that may end the lease is under way. The refusal of a
+ * renewal can overtake that request's answer.
+ * @param {Lease} lease
+ * @returns {() => void} to be called after the answer
+ */
+export function postponeWarning(lease) {
+  endings.set(lease, (endings.get(lease) ?? 0) + 1);
+  return () => {
+    endings.set(lease, (endings.get(lease) ?? 1) - 1);
+    if (lease.isLost) reportLoss(lease);
+  };
 }

@@ -1,7 +1,7 @@
 // The results of transactions, and of the calls that are made of one.
 
 import { ClaimGone, Lost, NotExecuted, Unknown } from "./errors.js";
-import { ON_EXECUTED } from "./txn.js";
+import { ON_EXECUTED, ON_SENT } from "./txn.js";
 import { Entry } from "./wire.js";
 
 /**
@@ -42,11 +42,24 @@ export class ResultEntry extends Entry {
  * @returns {Promise<Committed>}
  */
 export async function transact(client, request, form, options) {
-  const ok = await client.call("transaction", request, options).catch((error) => {
-    throw lostOr(withForm(error, form));
-  });
-  notifySteps(request, ok);
-  return resultOf(ok, form);
+  const answer = client.call("transaction", request, options).then(
+    (ok) => (notifySteps(request, ok), ok),
+    (error) => Promise.reject(lostOr(withForm(error, form))),
+  );
+  announceSteps(request, answer);
+  return resultOf(await answer, form);
+}
+
+/**
+ * Tells the items whose claims a transaction may end.
+ * @param {Arguments} request
+ * @param {Promise<unknown>} answer
+ */
+function announceSteps({ success = [], failure = [] }, answer) {
+  for (const step of [...success, ...failure]) {
+    if (step.transaction) announceSteps(step.transaction, answer);
+    else step[ON_SENT]?.(answer);
+  }
 }
 
 /**

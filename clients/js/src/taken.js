@@ -5,12 +5,12 @@ import { dismiss } from "./calls.js";
 import { ClaimGone, Unknown, checkOptions, hasCode, isTemporary } from "./errors.js";
 import { Lease, RELEASE_WAIT_MS } from "./lease.js";
 import { Lock } from "./lock.js";
-import { expectEnd, warnOfLoss, warnerOf } from "./loss.js";
+import { expectEnd, postponeWarning, warnOfLoss, warnerOf } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
 import { itemLost, lostOr, transact } from "./results.js";
 import { refuseExtraArguments } from "./strict.js";
 import { delayMs } from "./ttl.js";
-import { ACKNOWLEDGEMENT, ON_EXECUTED } from "./txn.js";
+import { ACKNOWLEDGEMENT, ON_EXECUTED, ON_SENT } from "./txn.js";
 import { waitAtMost } from "./waiting.js";
 import { jsonOf, textOf } from "./wire.js";
 
@@ -80,11 +80,11 @@ export class Taken extends Lock {
         return { succeeded, revision, results: results.slice(0, -1) };
       }
       if (this.isLost) throw itemLost();
-      const { revision } = await this.lease.client.call("queue_acknowledge", this.#claim, options);
-      this.#onEnded();
-      return { succeeded: true, revision, results: [] };
+      const answer = this.lease.client.call("queue_acknowledge", this.#claim, options)
+        .then(({ revision }) => (this.#onEnded(), revision));
+      this.#onSent(answer);
+      return { succeeded: true, revision: await answer, results: [] };
     } catch (error) {
-      this.#isInDoubt ||= error instanceof Unknown;
       await this.release({ error });
       throw lostOr(error);
     }
@@ -112,10 +112,7 @@ export class Taken extends Lock {
       failure: compare.length > 0 ? [...failure, givingBack] : [],
     };
     const form = txn.hasOtherwise ? undefined : "transaction";
-    return transact(item.lease.client, request, form, options).catch((error) => {
-      item.#isInDoubt ||= error instanceof Unknown;
-      throw error;
-    });
+    return transact(item.lease.client, request, form, options);
   }
 
   /**
@@ -128,7 +125,11 @@ export class Taken extends Lock {
 
   /** @returns {Arguments} */
   [ACKNOWLEDGEMENT]() {
-    return { queue_acknowledge: this.#claim, [ON_EXECUTED]: () => this.#onEnded() };
+    return {
+      queue_acknowledge: this.#claim,
+      [ON_SENT]: (/** @type {Promise<unknown>} */ answer) => this.#onSent(answer),
+      [ON_EXECUTED]: () => this.#onEnded(),
+    };
   }
 
   /**
@@ -169,6 +170,16 @@ export class Taken extends Lock {
       return this.#warn(`returns only after its ttl: ${error}`);
     });
     return waitAtMost(Math.min(lease.ttl, RELEASE_WAIT_MS), ending);
+  }
+
+  /** @param {Promise<unknown>} answer to an acknowledgement */
+  #onSent(answer) {
+    const resume = postponeWarning(this.lease);
+    answer.then(resume, (error) => {
+      this.#isInDoubt ||= error instanceof Unknown;
+      if (this.#isInDoubt) expectEnd(this.lease);
+      resume();
+    });
   }
 
   /** @param {Arguments} result */

@@ -7,6 +7,8 @@ import { asBytes, nameOf } from "./wire.js";
 
 /** The key of a step's callback, which gets the step's result. It is not sent. */
 export const ON_EXECUTED = Symbol.for("quorate.onExecuted");
+/** The key of a step's callback, which gets the promise of its request's answer. */
+export const ON_SENT = Symbol.for("quorate.onSent");
 /** The key of the method with which an item makes the step that removes it. */
 export const ACKNOWLEDGEMENT = Symbol.for("quorate.acknowledgement");
 

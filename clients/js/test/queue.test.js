@@ -156,3 +156,41 @@ test("items are listed across pages", async (t) => {
   const delayed = await collect(queue.items({ state: "delayed" }));
   assert.deepEqual(delayed.map(({ due }) => due > new Date()), [true, true, true, true]);
 });
+
+const ACKNOWLEDGING = {
+  alone: (db) => db.queue("q", { ttl: 1000 }).take().then((item) => item.acknowledge()),
+  "in a nested transaction": async (db) => {
+    const item = await db.queue("q", { ttl: 1000 }).take();
+    await db.transaction(new Txn().transaction(new Txn().acknowledge(item)));
+  },
+  "by a worker": (db) => db.queue("q", { ttl: 1000 }).work(() => {}),
+};
+
+for (const [how, acknowledge] of Object.entries(ACKNOWLEDGING)) {
+  for (const isExecuted of [true, false]) {
+    const claim = `a refused renewal is a loss only if the acknowledgement fails (${how}`;
+    test(`${claim}, executed: ${isExecuted})`, async (t) => {
+      const warnings = [];
+      const log = (line) => line.includes("is lost") && warnings.push(line);
+      const item = { number: 1, fence: 2, lease: 3, attempts: 1, state: "taken" };
+      const held = [];
+      const { db, all } = await scripted(t, (request) => {
+        const { name, ok, refuse } = request;
+        if (name === "queue_take") ok(held.length === 0 ? { item } : {});
+        else if (name === "lease_keep_alive") refuse("not_found");
+        else if (name === "queue_acknowledge" || name === "transaction") held.push(request);
+        else return false;
+        return true;
+      }, { log });
+      acknowledge(db).catch(() => {});
+      await eventually(() => held.length > 0 && all("lease_keep_alive").length > 0);
+      await db.status();
+      const step = { succeeded: true, results: [{}] };
+      if (isExecuted) held[0].ok({ succeeded: true, results: [step, {}] });
+      else held[0].refuse("bad_request");
+      await db.status();
+      await db.status();
+      assert.equal(warnings.length, isExecuted ? 0 : 1);
+    });
+  }
+}

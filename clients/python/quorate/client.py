@@ -35,7 +35,7 @@ from .streams import Follow, Watch
 from .tasks import CLEANUP_SECONDS, Resources, poll
 from .tracing import Hook, Trace, check_hook
 from .transport import FileName, Trust
-from .txn import Committed, Txn, notify_steps, only_if, put_arguments, with_ttl
+from .txn import Committed, Txn, claims_in, notify_steps, only_if, put_arguments, with_ttl
 from .view import View
 from .watch import Watcher
 from .watch_pool import WatchPool
@@ -112,10 +112,13 @@ class Client:
 
     async def _transact(self, transaction: Arguments) -> Result:
         try:
-            done = await self.call("transaction", transaction)
+            with contextlib.ExitStack() as waiting:
+                for claim in claims_in(transaction):
+                    waiting.enter_context(claim._awaiting_end())
+                done = await self.call("transaction", transaction)
+                notify_steps(transaction, done)
         except ClaimGone:
             raise not_held("the item") from None
-        notify_steps(transaction, done)
         return done
 
     def _forget(self, unknown: Unknown) -> None:

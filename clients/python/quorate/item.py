@@ -122,7 +122,7 @@ class Item:
 
     def _acknowledgement(self) -> ClaimStep:
         self._check_held()
-        return ClaimStep("queue_acknowledge", self._claim, self._on_ended)
+        return ClaimStep("queue_acknowledge", self._claim, self)
 
     def _check_held(self) -> None:
         if self._has_ended or self._lease._has_expired:
@@ -135,9 +135,9 @@ class Item:
             done = await self._remove_with(client, txn)
             return Committed(done["succeeded"], done["revision"], done["results"][:-1])
         self._check_held()
-        with self._noting_doubt():
+        with self._awaiting_end():
             done = await client.call("queue_acknowledge", self._claim)
-        self._on_ended(done)
+            self._on_ended(done)
         return Committed(True, done["revision"], [])
 
     async def _remove_with(self, client: Client, txn: Txn, *further: Arguments) -> Result:
@@ -145,14 +145,13 @@ class Item:
         given = txn.arguments
         # A step of the claim in each branch makes sure that neither runs after a loss.
         failure = {**self._claim, **self._failure(None, FALSE_CONDITION)}
-        giving_back = ClaimStep("queue_give_back", failure, self._on_ended)
+        giving_back = ClaimStep("queue_give_back", failure, self)
         request = {
             "compare": given["compare"],
             "success": [*given["success"], self._acknowledgement(), *further],
             "failure": [*given["failure"], giving_back] if given["compare"] else [],
         }
-        with self._noting_doubt():
-            done = await client._transact(request)
+        done = await client._transact(request)
         if not done["succeeded"] and not txn._has_otherwise:
             raise NotExecuted("condition_failed", f"{FALSE_CONDITION}: {self._key} was given back")
         return done
@@ -164,16 +163,25 @@ class Item:
         self._client._session.call_on_loop(self._lease._end_with_claim)
 
     @contextlib.contextmanager
-    def _noting_doubt(self) -> Iterator[None]:
-        """After an acknowledgement that may have been executed, a claim that is gone is no loss."""
+    def _awaiting_end(self) -> Iterator[None]:
+        """Hold back the warning of a loss: a renewal's refusal can overtake this request's answer.
+
+        If the request may have been executed, a claim that is gone is no loss.
+        """
+        lease = self._lease
+        lease._endings += 1
         try:
             yield
         except ClaimGone:
             raise not_held(self._key) from None
         except BaseException as error:
             if isinstance(error, Unknown) or isinstance(error.__cause__, Unknown):
-                self._lease._subject = ""
+                lease._subject = ""
             raise
+        finally:
+            lease._endings -= 1
+            if lease.is_lost and not self._has_ended:
+                lease._report_loss()
 
     def _failure(self, delay: Duration | None, error: BaseException | str | None) -> Arguments:
         arguments = dict(self._retries)

@@ -51,6 +51,8 @@ class Lease:
         """The program has asked for the lease itself, not for a lock or an item."""
         self._subject = ""
         """What the warning of a loss names. It is empty while a loss needs no warning."""
+        self._endings = 0
+        """How many unanswered requests may have ended it. A warning waits for them."""
         self._is_shared = False
         """Its number was handed out, so any key may be on it."""
         self._on_end: Callable[[], None] | None = None
@@ -146,6 +148,8 @@ class Lease:
 
     def _report_loss(self) -> None:
         """Warn once."""
+        if self._endings:
+            return
         if self._subject and not self._client._resources.closing:
             log.warning("%s was lost before it was released", self._subject)
         self._subject = ""
@@ -215,8 +219,8 @@ class Lease:
             # Many leases end before their first renewal, and then need no further tasks.
             await sleep_until(sent_at + RENEWAL_SHARE * self.ttl)
             await race(self._renew(number, sent_at), self._wait_for_expiry())
-            self._report_loss()
             self._mark_ended()
+            self._report_loss()
         except asyncio.CancelledError:
             if self._renewal is asyncio.current_task():
                 await self._end_with_program()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -37,12 +38,22 @@ class Held(Protocol):
         """Return the holder's key and the revision that created it."""
 
 
+class Claim(Protocol):
+    """The claim on an item."""
+
+    def _awaiting_end(self) -> AbstractContextManager[None]:
+        """Surround a request that may end it."""
+
+    def _on_ended(self, result: Result) -> None:
+        """Take the result of the step that has ended it."""
+
+
 class ClaimStep(dict[str, Arguments]):
     """A step that ends the claim on an item, which must hear of it."""
 
-    def __init__(self, name: str, arguments: Arguments, on_executed: Callable[[Result], None]):
+    def __init__(self, name: str, arguments: Arguments, claim: Claim):
         super().__init__({name: arguments})
-        self.on_executed = on_executed
+        self.claim = claim
 
 
 class Claimed(Protocol):
@@ -207,11 +218,20 @@ def item_arguments(queue: str, value: Value, delay: Duration) -> Arguments:
     return {"queue": queue, "value": as_value(value), "delay_ms": checked_delay_ms(delay)}
 
 
+def claims_in(transaction: Arguments) -> Iterator[Claim]:
+    """Yield the claims that a transaction may end."""
+    for step in (*transaction["success"], *transaction["failure"]):
+        if isinstance(step, ClaimStep):
+            yield step.claim
+        elif "transaction" in step:
+            yield from claims_in(step["transaction"])
+
+
 def notify_steps(transaction: Arguments, done: Result) -> None:
     """Tell the items whose claims a transaction has ended."""
     steps = transaction["success" if done["succeeded"] else "failure"]
     for step, result in zip(steps, done["results"], strict=False):
         if isinstance(step, ClaimStep):
-            step.on_executed(result)
+            step.claim._on_ended(result)
         elif "transaction" in step:
             notify_steps(step["transaction"], result)

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 
 import pytest
-from manual_node import manual_node, until
+from manual_node import manual_node, round_trip, until
 from support import SMALL_FILES, fake_node
 
 import quorate
@@ -244,3 +244,41 @@ def test_a_blocking_lock_guards_an_item(endpoints):
         with lock:
             assert not queue.put("of the earlier turn", guarded)
         assert queue.count() == (1, 0)
+
+
+async def acknowledge_alone(db):
+    await (await db.queue("q", ttl=1).take()).acknowledge()
+
+
+async def acknowledge_nested(db):
+    item = await db.queue("q", ttl=1).take()
+    await db.transaction(Txn().transaction(Txn().acknowledge(item)))
+
+
+async def acknowledge_as_worker(db):
+    await db.queue("q", ttl=1).work(lambda _: asyncio.sleep(0))
+
+
+@pytest.mark.parametrize("is_executed", [True, False])
+@pytest.mark.parametrize("way", [acknowledge_alone, acknowledge_nested, acknowledge_as_worker])
+async def test_a_refused_renewal_is_a_loss_only_if_the_acknowledgement_fails(
+    caplog, way, is_executed
+):
+    held = ("queue_take", "queue_acknowledge", "transaction", "lease_keep_alive")
+    async with manual_node(*held) as node, quorate.connect(node.address) as db:
+        working = asyncio.create_task(way(db))
+        row = {"number": 1, "fence": 2, "lease": 3, "attempts": 1, "state": "taken"}
+        await (await node.next()).succeed(item=row)
+        acknowledgement = await node.next()
+        [lease] = db._resources.open
+        await (await node.next()).refuse("not_found")
+        await lease.lost()
+        if is_executed:
+            step = {"succeeded": True, "results": [{}]}
+            await acknowledgement.succeed(succeeded=True, results=[step, {"item": None}])
+        else:
+            await acknowledgement.refuse("bad_request")
+        await round_trip(db)
+        assert caplog.text.count("was lost") == (0 if is_executed else 1)
+        working.cancel()
+        await asyncio.gather(working, return_exceptions=True)
