@@ -23,6 +23,12 @@ VALUE = b"v" * 256
 #: A `RangeRequest` for the key `key`, and a `PutRequest` that sets it to `VALUE`.
 RANGE_REQUEST = b"\x0a\x03key"
 PUT_REQUEST = RANGE_REQUEST + b"\x12\x80\x02" + VALUE
+#: No proxy, no limit on answers, and a connection for each channel.
+GRPC_OPTIONS = (
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.max_receive_message_length", -1),
+    ("grpc.use_local_subchannel_pool", 1),
+)
 
 
 def tool(name: str) -> Path:
@@ -38,11 +44,17 @@ def number_in(text: str, pattern: str) -> float:
     return float(found[1])
 
 
-def figures_of(printed: str) -> Figures:
+def report_of(printed: str) -> Any:
     """Reads the JSON of `quorate bench` or of the Go program."""
     found = json.loads(printed)
     if found["failed"] or found.get("not_found") or not found["completed"]:
         raise BenchError(f"requests failed: {printed}")
+    return found
+
+
+def figures_of(printed: str) -> Figures:
+    """Returns the rate and the latency of such a report."""
+    found = report_of(printed)
     return {"per_second": found["per_second"], "p99_ms": found["latency_ms"]["p99"]}
 
 
@@ -57,16 +69,16 @@ def go_client(node: Node, load: Load, seconds: int, *more: str) -> Figures:
     """Loads a store with etcd's Go client, as etcd's own benchmark tool does."""
     command = [tool("etcd_load"), f"-operation={load.operation}", f"-endpoints={node.address}"]
     shape = [f"-clients={load.connections}", f"-outstanding={load.in_flight}", "-keys=1"]
-    return figures_of(output(*command, *shape, f"-seconds={seconds}", "-warm-up=0", *more))
+    return figures_of(output(*command, *shape, f"-seconds={seconds}", *more))
 
 
 def run_h2load(node: Node, operation: str, *options: str) -> str:
-    """Repeats one gRPC call, and returns the report."""
+    """Repeats a put or a get of the key `key` by gRPC, and returns the report."""
     method, message = ("Put", PUT_REQUEST) if operation == "put" else ("Range", RANGE_REQUEST)
     headers = ["--header=content-type: application/grpc", "--header=te: trailers"]
     with tempfile.NamedTemporaryFile(buffering=0) as body:
         body.write(b"\0" + len(message).to_bytes(4, "big") + message)
-        url = f"http://{node.address}/etcdserverpb.KV/{method}"
+        url = f"{node.url}/etcdserverpb.KV/{method}"
         return output("h2load", *options, *headers, f"--data={body.name}", url)
 
 
@@ -97,8 +109,9 @@ def h2load(node: Node, load: Load, seconds: int) -> Figures:
     }
 
 
-def redis_benchmark(port: str, load: Load, seconds: int) -> Figures:
+def redis_benchmark(node: Node, load: Load, seconds: int) -> Figures:
     """Loads Redis with its own tool. That takes only a count, so a short run finds the rate."""
+    port = node.address.partition(":")[2]
 
     def run(count: int) -> dict[str, str]:
         shape = ["-c", load.connections, "-P", load.in_flight // load.connections, "-n", count]
@@ -123,7 +136,7 @@ def node_js(node: Node, load: Load, seconds: int) -> Figures:
 def open_aetcd(node: Node) -> Any:
     """Returns aetcd's client, which `async with` connects."""
     host, _, port = node.address.partition(":")
-    return aetcd.Client(host, int(port), options={"grpc.enable_http_proxy": 0})
+    return aetcd.Client(host, int(port), options=dict(GRPC_OPTIONS))
 
 
 def python(node: Node, load: Load, seconds: int) -> Figures:

@@ -32,9 +32,9 @@ def peaks(store: Store, seconds: int) -> Turn:
             yield Load(operation, generator, in_flight, connections), length
 
     if store.name == REDIS:
-        with redis(store) as port:
+        with redis(store) as node:
             for load, length in loads("redis-benchmark", ("put",)):
-                yield load, generators.redis_benchmark(port, load, length)
+                yield load, generators.redis_benchmark(node, load, length)
         return
     with cluster(store) as nodes:
         generators.h2load(leader(nodes), Load("put", "h2load", 64, 8), 1)
@@ -124,8 +124,7 @@ def large_store(store: Store, _: int) -> Turn:
         # The Go program writes all keys before it reads them.
         data = [f"-keys={LARGE_KEYS}", f"-value-bytes={LARGE_VALUE_BYTES}"]
         generators.go_client(node, Load("get", "Go client"), 1, *data)
-        node.process.terminate()
-        node.process.wait()
+        node.stop()
         began = time.monotonic()
         node.start()
         node.wait_until_ready()

@@ -2,7 +2,7 @@
 
 import json
 from collections import defaultdict
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -35,27 +35,62 @@ class Sample:
     figures: Figures
 
 
+@dataclass(frozen=True)
+class Cost:
+    """Microseconds for one unit of work. 0 stands for a side that takes no part."""
+
+    #: The processor time of all nodes.
+    nodes: float
+    #: The processor time of the client.
+    client: float
+    wall: float
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """One row of the part `width` at one size, on Quorate and on its peer."""
+
+    row: str
+    size: int
+    unit: str
+    peer: str
+    ours: Cost
+    theirs: Cost
+
+
 @dataclass
 class Results:
     """All samples of one machine, commit and set of programs, which `setup` describes."""
 
     setup: dict[str, Any]
     samples: list[Sample]
+    comparisons: list[Comparison] = field(default_factory=list)
 
     @classmethod
     def read(cls, path: Path) -> "Results":
         """Reads what `write` has written."""
         found = json.loads(path.read_bytes())
         samples = [Sample(**{**it, "load": Load(**it["load"])}) for it in found["samples"]]
-        return cls(found["setup"], samples)
+        comparisons = [
+            Comparison(**{**it, "ours": Cost(**it["ours"]), "theirs": Cost(**it["theirs"])})
+            for it in found.get("comparisons", [])
+        ]
+        return cls(found["setup"], samples, comparisons)
 
     def write(self, path: Path) -> None:
         """Replaces the file at once, so that an interrupted run can resume from it."""
-        lines = ",\n".join(json.dumps(asdict(sample)) for sample in self.samples)
+        fields = [f'"setup": {json.dumps(self.setup, indent=1)}']
+        for name, items in (("samples", self.samples), ("comparisons", self.comparisons)):
+            lines = ",\n".join(json.dumps(asdict(item)) for item in items)
+            fields.append(f'"{name}": [\n{lines}\n]')
         draft = path.with_suffix(".new")
-        setup = json.dumps(self.setup, indent=1)
-        draft.write_text(f'{{"setup": {setup},\n"samples": [\n{lines}\n]}}\n')
+        draft.write_text("{" + ",\n".join(fields) + "}\n")
         draft.replace(path)
+
+    @property
+    def builds(self) -> list[str]:
+        """The builds of Quorate that are measured."""
+        return list(self.setup["sha256"])
 
     def has(self, part: str, number: int, store: str) -> bool:
         """Whether a store has had its turn in this round of a part."""

@@ -3,11 +3,12 @@
 import json
 import os
 import socket
+import ssl
 import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPException
@@ -17,7 +18,6 @@ from typing import Any
 from delay import relay_to
 
 PATIENCE_SECONDS = 60
-DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 class BenchError(Exception):
@@ -62,19 +62,37 @@ def wait_for(what: str, holds: Callable[[], bool]) -> None:
         time.sleep(0.01)
 
 
-class Node:
-    """A process of etcd, or of Quorate with etcd's flags."""
+def cpu_seconds(pid: int) -> float:
+    """Reads the clock of clock_getcpuclockid(3), because /proc counts only in 10 ms."""
+    return time.clock_gettime(~pid << 3 | 2)
 
-    def __init__(self, command: list[str], address: str, log: Path) -> None:
+
+class Node:
+    """A process of a store. The calls are those of etcd's API, and use TLS if there is a CA."""
+
+    def __init__(self, command: list[str], address: str, log: Path, ca: Path | None = None) -> None:
         self.command = command
         self.address = address
         self.log = log
+        self.ca = ca
+        self.url = f"{'https' if ca else 'http'}://{address}"
+        trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if ca:
+            trust.load_verify_locations(ca)
+        self.opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trust)
+        )
         self.start()
 
     def start(self) -> None:
         """Starts the process, with the data that it has."""
         with self.log.open("a") as log:
             self.process = subprocess.Popen(self.command, stdout=log, stderr=log)
+
+    def stop(self) -> None:
+        """Ends the process as a service manager does."""
+        self.process.terminate()
+        self.process.wait()
 
     def kill(self) -> None:
         """Ends the process, even a frozen one."""
@@ -83,8 +101,8 @@ class Node:
 
     def call(self, path: str, body: object, seconds: float = 10) -> Any:
         """Calls etcd's API as JSON."""
-        url = f"http://{self.address}/v3/{path}"
-        with DIRECT.open(url, json.dumps(body).encode(), timeout=seconds) as answer:
+        url = f"{self.url}/v3/{path}"
+        with self.opener.open(url, json.dumps(body).encode(), timeout=seconds) as answer:
             return json.load(answer)
 
     def answers(self, path: str, seconds: float) -> bool:
@@ -111,8 +129,8 @@ class Node:
         return bool(status.get("leader") == status["header"]["member_id"])
 
     def cpu_seconds(self) -> float:
-        """Reads the clock of clock_getcpuclockid(3), because /proc counts only in 10 ms."""
-        return time.clock_gettime(~self.process.pid << 3 | 2)
+        """Returns the processor time of the process."""
+        return cpu_seconds(self.process.pid)
 
     def own_mib(self) -> float:
         """Returns the resident memory without mapped files."""
@@ -120,8 +138,28 @@ class Node:
         return int(status.partition("RssAnon:")[2].split()[0]) / 1024
 
 
+def member_flags(data: Path, client_url: str, peer: str, members: dict[str, str]) -> list[str]:
+    """Returns the flags of the member that is named after its data directory."""
+    return [
+        f"--name={data.name}",
+        f"--data-dir={data}",
+        f"--listen-client-urls={client_url}",
+        f"--advertise-client-urls={client_url}",
+        f"--listen-peer-urls=http://{peer}",
+        f"--initial-advertise-peer-urls={members[data.name]}",
+        f"--initial-cluster={','.join(map('='.join, members.items()))}",
+        "--quota-backend-bytes=4000000000",
+    ]
+
+
 @contextmanager
-def cluster(store: Store, size: int = 3, round_trip_ms: int = 0) -> Iterator[list[Node]]:
+def cluster(
+    store: Store,
+    size: int = 3,
+    round_trip_ms: int = 0,
+    flags: Sequence[str] = (),
+    ca: Path | None = None,
+) -> Iterator[list[Node]]:
     """Runs a new cluster. etcd and Quorate get the same flags."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(data_folder()))
@@ -130,20 +168,12 @@ def cluster(store: Store, size: int = 3, round_trip_ms: int = 0) -> Iterator[lis
         known_as = peers
         if round_trip_ms:
             known_as = [stack.enter_context(relay_to(peer, round_trip_ms)) for peer in peers]
-        members = ",".join(f"n{n}=http://{peer}" for n, peer in enumerate(known_as))
+        members = {f"n{n}": f"http://{peer}" for n, peer in enumerate(known_as)}
         nodes = []
-        for n, client in enumerate(clients):
-            flags = [
-                f"--name=n{n}",
-                f"--data-dir={folder}/n{n}",
-                f"--listen-client-urls=http://{client}",
-                f"--advertise-client-urls=http://{client}",
-                f"--listen-peer-urls=http://{peers[n]}",
-                f"--initial-advertise-peer-urls=http://{known_as[n]}",
-                f"--initial-cluster={members}",
-                "--quota-backend-bytes=4000000000",
-            ]
-            nodes.append(Node(store.command + flags, client, folder / f"n{n}.log"))
+        for name, client, peer in zip(members, clients, peers, strict=True):
+            url = f"{'https' if ca else 'http'}://{client}"
+            command = [*store.command, *member_flags(folder / name, url, peer, members), *flags]
+            nodes.append(Node(command, client, folder / f"{name}.log", ca))
             stack.callback(nodes[-1].kill)
         for node in nodes:
             node.wait_until_ready()
@@ -162,22 +192,21 @@ def follower(nodes: list[Node]) -> Node:
 
 
 @contextmanager
-def redis(store: Store) -> Iterator[str]:
-    """Runs one Redis that syncs every write, and yields its port."""
-    port = free_addresses(1)[0].partition(":")[2]
+def redis(store: Store) -> Iterator[Node]:
+    """Runs one Redis that syncs every write."""
+    [address] = free_addresses(1)
+    host, _, port = address.partition(":")
     durable = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
     with data_folder() as folder:
-        command = [*store.command, "--bind", "127.0.0.1", "--port", port, "--dir", folder, *durable]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-            try:
-                ping = ["redis-cli", "-p", port, "ping"]
-                wait_for(
-                    "Redis", lambda: b"PONG" in subprocess.run(ping, capture_output=True).stdout
-                )
-                yield port
-            finally:
-                # Unlike SIGKILL, this also ends the child that rewrites the log.
-                process.terminate()
+        command = [*store.command, "--bind", host, "--port", port, "--dir", folder, *durable]
+        node = Node(command, address, Path(folder, "log"))
+        try:
+            ping = ["redis-cli", "-p", port, "ping"]
+            wait_for("Redis", lambda: b"PONG" in subprocess.run(ping, capture_output=True).stdout)
+            yield node
+        finally:
+            # Unlike SIGKILL, this also ends the child that rewrites the log.
+            node.stop()
 
 
 @contextmanager

@@ -1,38 +1,19 @@
 """Turns the results into the tables of the manual's page and the paragraph of the README."""
 
-import math
 import re
-import textwrap
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from itertools import product
 
+from layout import paragraph, rounded, table
 from results import ETCD, INSTALL, PEAK, REDIS, RELEASE, Figures, Results, middle
+from width import summary
 
-BUILDS = (INSTALL, RELEASE)
 OPERATIONS = ("put", "get")
-
-
-def rounded(figure: float) -> str:
-    """Shows three significant digits of a large figure, and two of a small one."""
-    digits = 3 if figure >= 100 else 2
-    places = digits - 1 - math.floor(math.log10(figure)) if figure > 0 else 0
-    return f"{round(figure, places):,.{max(places, 0)}f}"
 
 
 def ratio(ours: list[Figures], theirs: list[Figures], figure: str = "per_second") -> str:
     """Divides the median of Quorate's rounds by that of a peer's."""
     return rounded(middle(ours, figure) / middle(theirs, figure))
-
-
-def table(head: list[str], rows: Iterable[list[str]]) -> str:
-    """Lays out a Markdown table."""
-    lines = ["| " + " | ".join(cells) + " |" for cells in (head, *rows)]
-    return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])
-
-
-def paragraph(text: str) -> str:
-    """Breaks the lines as the manual does."""
-    return textwrap.fill(text, 120, break_on_hyphens=False)
 
 
 def speed(rounds: list[Figures]) -> str:
@@ -65,10 +46,10 @@ def peaks(results: Results) -> str:
     """Compares Quorate's own protocol with etcd's best."""
     rows = []
     for operation, in_flight in product(OPERATIONS, (1, 64, PEAK)):
-        ours = [results.native(build, operation, in_flight) for build in BUILDS]
+        ours = [results.native(build, operation, in_flight) for build in results.builds]
         theirs = results.best(ETCD, operation, in_flight)
         rows.append([operation, f"{in_flight:,}", *compared(ours, theirs)])
-    return table(["", "in flight", ETCD, *BUILDS], rows)
+    return table(["", "in flight", ETCD, *results.builds], rows)
 
 
 def spread(results: Results) -> str:
@@ -78,7 +59,7 @@ def spread(results: Results) -> str:
         rates = [it["per_second"] for it in results.native(store, operation, PEAK)]
         return f"{rounded(min(rates))} to {rounded(max(rates))}"
 
-    stores = (ETCD, *BUILDS)
+    stores = (ETCD, *results.builds)
     rows = ([it, *(cell(store, it) for store in stores)] for it in OPERATIONS)
     return table([f"the rounds with {PEAK:,} in flight", *stores], rows)
 
@@ -87,9 +68,9 @@ def redis(results: Results) -> str:
     """Compares three nodes of Quorate with one Redis."""
     rows = []
     for in_flight in (1, 64, PEAK):
-        ours = [results.native(build, "put", in_flight) for build in BUILDS]
+        ours = [results.native(build, "put", in_flight) for build in results.builds]
         rows.append([f"{in_flight:,}", *compared(ours, results.best(REDIS, "put", in_flight))])
-    return table(["puts in flight", "one Redis", *BUILDS], rows)
+    return table(["puts in flight", "one Redis", *results.builds], rows)
 
 
 def etcd_api(results: Results) -> str:
@@ -99,10 +80,10 @@ def etcd_api(results: Results) -> str:
         for operation in OPERATIONS:
             theirs, *ours = (
                 results.best(store, operation, in_flight, generator=generator)
-                for store in (ETCD, *BUILDS)
+                for store in (ETCD, *results.builds)
             )
             rows.append([f"{generator}, {operation}", f"{in_flight:,}", *compared(ours, theirs)])
-    return table(["", "in flight", ETCD, *BUILDS], rows)
+    return table(["", "in flight", ETCD, *results.builds], rows)
 
 
 def clients(results: Results) -> str:
@@ -111,20 +92,22 @@ def clients(results: Results) -> str:
     rows = []
     for (language, own, usual), tasks, operation in product(languages, (1, 100), OPERATIONS):
         load = {"operation": operation, "in_flight": tasks}
-        ours = [results.only("clients", build, generator=own, **load) for build in BUILDS]
+        ours = [results.only("clients", build, generator=own, **load) for build in results.builds]
         theirs = results.only("clients", ETCD, generator=usual, **load)
         rows.append([f"{language}, {operation}", str(tasks), *compared(ours, theirs)])
-    return table(["", "tasks", ETCD, *BUILDS], rows)
+    return table(["", "tasks", ETCD, *results.builds], rows)
 
 
 def costs(results: Results, part: str, first: str, figures: dict[str, str]) -> str:
     """Compares figures of which less is better."""
     rows = []
     for (figure, name), load in product(figures.items(), loads_of(results, part)):
-        theirs, *ours = (results.only(part, store, operation=load) for store in (ETCD, *BUILDS))
+        theirs, *ours = (
+            results.only(part, store, operation=load) for store in (ETCD, *results.builds)
+        )
         cells = (f"{rounded(middle(it, figure))}, **{ratio(it, theirs, figure)}**" for it in ours)
         rows.append([name, load, rounded(middle(theirs, figure)), *cells])
-    return table(["", first, ETCD, *BUILDS], rows)
+    return table(["", first, ETCD, *results.builds], rows)
 
 
 def equal_work(results: Results) -> str:
@@ -177,15 +160,17 @@ def headline(results: Results) -> str:
 
     puts, gets = (rounded(middle(results.native(INSTALL, it, PEAK))) for it in OPERATIONS)
     own, grpc = leads(INSTALL, "quorate bench"), leads(INSTALL, "h2load")
-    release = leads(RELEASE, "quorate bench")
     about = results.setup
-    return paragraph(
+    text = (
         f"With three nodes and the load on {about['cores']} cores, the build of `cargo install` "
         f"peaks at {puts} synced puts or {gets} linearizable gets a second. That is **{own[0]} "
         f"times the puts and {own[1]} times the gets** of etcd {about['versions']['etcd']} at its "
-        f"best. Through etcd's own API, the ratios are {grpc[0]} and {grpc[1]}. The release's "
-        f"binary, over Quorate's protocol, reaches {release[0]} and {release[1]}."
+        f"best. Through etcd's own API, the ratios are {grpc[0]} and {grpc[1]}."
     )
+    if RELEASE in results.builds:
+        release = " and ".join(leads(RELEASE, "quorate bench"))
+        text += f" The release's binary, over Quorate's protocol, reaches {release}."
+    return paragraph(f"{text} {summary.headline(results)}")
 
 
 #: What each part of the measurement adds to the page. A block has the name of its function.
@@ -196,6 +181,7 @@ BLOCKS: dict[str, list[Callable[[Results], str]]] = {
     "failover": [failover],
     "distance": [distance],
     "large-store": [large_store],
+    "width": [summary.subjects, summary.losses, summary.growth],
 }
 
 

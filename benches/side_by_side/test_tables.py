@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from results import ETCD, INSTALL, PEAK, Load, Results, Sample, middle
-from tables import filled, ratio, rounded
+from layout import rounded
+from results import ETCD, INSTALL, PEAK, RELEASE, Load, Results, Sample, middle
+from tables import BLOCKS, filled, ratio
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -40,3 +41,12 @@ def test_a_page_shows_the_committed_results(page: str) -> None:
     """No figure is edited by hand."""
     text = (ROOT / page).read_text()
     assert filled(text, Results.read(ROOT / "docs/reference/benchmarks.json")) == text
+
+
+def test_a_run_without_the_release_leaves_none_of_its_figures() -> None:
+    """The pages show one run, so nothing of an earlier one may stay."""
+    results = Results.read(ROOT / "docs/reference/benchmarks.json")
+    results.setup["sha256"] = {INSTALL: ""}
+    results.samples = [it for it in results.samples if it.store != RELEASE]
+    blocks = [block(results) for blocks in BLOCKS.values() for block in blocks]
+    assert [text for text in blocks if RELEASE in text] == []
