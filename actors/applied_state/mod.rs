@@ -53,6 +53,11 @@ impl SharedState {
         self.state.read()
     }
 
+    /// Like [`Self::read`], but does not wait for a change to end.
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, StateMachine>> {
+        self.state.try_read()
+    }
+
     /// Like [`Self::read`], but gives up after a quarter of a second. The thread that serves the
     /// metrics also serves the probes, so it must not wait for a stuck thread.
     pub(crate) fn read_soon(&self) -> Option<RwLockReadGuard<'_, StateMachine>> {

@@ -76,6 +76,16 @@ impl Host<'_> {
         }
     }
 
+    fn renew(&mut self, id: u64, lease: u64) {
+        let hold = self.client.hold_renewal(lease);
+        if !hold.is_zero() || self.client.renewal_check() != Ok(RenewalCheck::Nothing) {
+            return self.spawn(id, async move |it| it.renew_after(hold, lease).await);
+        }
+        let reply = self.reply(id);
+        self.batch.renew(lease, reply);
+        self.describe(id);
+    }
+
     fn watch(&mut self, id: u64, op: WatchOp) -> Result<(), Failure> {
         match op {
             WatchOp::Begin(_) => self.client.may_hold_more()?,
@@ -299,12 +309,7 @@ impl connection::Host for Host<'_> {
                 let reply = self.reply(id);
                 self.batch.session(command, reply);
             }
-            Action::Renew(lease) if self.client.renewal_check() == Ok(RenewalCheck::Nothing) => {
-                let reply = self.reply(id);
-                self.batch.renew(lease, reply);
-                self.describe(id);
-            }
-            Action::Renew(lease) => self.spawn(id, async move |it| it.renew(lease).await),
+            Action::Renew(lease) => self.renew(id, lease),
             Action::Admin(admin) => self.spawn(id, async move |it| it.admin(admin).await),
             Action::Status => {
                 let reply = self.reply(id);

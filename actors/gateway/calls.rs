@@ -108,6 +108,14 @@ impl Client {
 
     /// Renews a lease, unless it has keys outside the caller's rights.
     pub async fn renew(&self, lease: u64) -> OpResult {
+        self.renew_after(self.hold_renewal(lease), lease).await
+    }
+
+    /// Like [`Self::renew`], for a caller that has asked [`Self::hold_renewal`].
+    pub(crate) async fn renew_after(&self, hold: Duration, lease: u64) -> OpResult {
+        if !hold.is_zero() {
+            tokio::time::sleep(hold).await;
+        }
         self.may(&Op::Lease(LeaseOp::KeepAlive(lease))).await?;
         if self.renewal_check()? == RenewalCheck::Token {
             self.catch_up().await?;

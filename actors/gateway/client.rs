@@ -17,7 +17,9 @@ use tokio::time::timeout;
 
 use super::Gateway;
 use super::metering::Metering;
+use super::pace::Pace;
 use super::permits::Permits;
+use super::renewals::LONGEST_HOLD;
 use crate::gateway::auth::caller::Caller;
 use crate::gateway::auth::origin::Origin;
 use crate::monitoring::audit::AuditedAction;
@@ -58,6 +60,7 @@ pub struct Client {
     pub(super) socket: u64,
     pub(super) permits: Permits,
     pub(super) metering: Metering,
+    pub(super) renewals: RefCell<Pace>,
 }
 
 impl Client {
@@ -85,6 +88,7 @@ impl Client {
             socket,
             permits: Permits::default(),
             metering: Metering::default(),
+            renewals: RefCell::new(Pace::of_one(LONGEST_HOLD)),
         }
     }
 

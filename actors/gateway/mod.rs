@@ -23,7 +23,7 @@ use quorate_core::gateway::{ReadRoute, Submission, Way};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success};
 use quorate_state::kv::StateMachine;
-use quorate_sync::Published;
+use quorate_sync::{Mutex, Published};
 use tokio::sync::Semaphore;
 
 use crate::applied_state::SharedState;
@@ -33,6 +33,7 @@ use crate::gateway::auth::failed_logins::FailedLogins;
 use crate::gateway::dispatch::DispatchActor;
 use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{Call, ForwardActor, incoming};
+use crate::gateway::pace::Pace;
 use crate::gateway::tunnel::TunnelActor;
 use crate::messages::reply::{ClientThread, Outcome, Reply};
 use crate::messages::{Dispatch, ListWatches, ListedWatches, Load, Question, Submit};
@@ -56,9 +57,11 @@ pub(crate) mod dispatch;
 pub(crate) mod forward;
 mod metering;
 mod node_facts;
+mod pace;
 mod permits;
 mod ranges;
 mod refused_retries;
+mod renewals;
 mod route_batch;
 mod stream_memory;
 mod token_limits;
@@ -110,6 +113,8 @@ pub struct Gateway {
     /// The size of the commands that wait in the tunnel.
     pub(crate) tunnel_load: Load,
     backups: Arc<Semaphore>,
+    /// The pace of all renewals at this node.
+    renewals: Arc<Mutex<Pace>>,
     /// The callers that the audit log has lately named as readers of the log.
     log_readers: Arc<Repeated>,
     last_number: Arc<AtomicU64>,
@@ -164,6 +169,7 @@ impl Gateway {
             has_space_alarm: Arc::default(),
             tunnel_load: Load::default(),
             backups: Arc::new(Semaphore::new(BACKUPS)),
+            renewals: Arc::new(Mutex::new(Pace::of_all(renewals::LONGEST_HOLD))),
             log_readers: Arc::default(),
             last_number: Arc::default(),
             last_thread: Arc::default(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_protocol::types::{Index, LeaseId, Membership, Position, SessionId, StoreId, TokenId};
 use quorate_protocol::wire::client::rights::Rights;
-use quorate_protocol::wire::client::{Failure, Get, OpResult, QueueCounts, Range};
+use quorate_protocol::wire::client::{Failure, Get, Lease, OpResult, QueueCounts, Range};
 
 use super::StateMachine;
 use crate::fair_shares::{Shareholder, Shares};
@@ -81,6 +81,12 @@ impl StateMachine {
     /// The number of each lease, and its time to live in milliseconds.
     pub fn lease_times(&self) -> impl Iterator<Item = (u64, u64)> {
         self.data.leases().times().map(|(lease, ttl_ms)| (lease.get(), ttl_ms))
+    }
+
+    /// A lease with its remaining time, if it exists.
+    #[must_use]
+    pub fn lease_time(&self, lease: u64) -> Option<Lease> {
+        self.data.leases().time(LeaseId::new(lease)?, self.sessions.clock_ms()).ok()
     }
 
     /// How soon the next session or lease may expire, and the next item is due.
