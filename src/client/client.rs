@@ -272,7 +272,7 @@ impl Client {
     /// See [`Client::watch`].
     pub async fn watch_omitting_long_previous(&self, watch: Watch) -> Result<Watching, Error> {
         let watch = Watch { return_previous: true, ..watch };
-        self.begin_watch(Begin { watch, omit_long_previous: true }).await
+        self.begin_watch(Begin { omit_long_previous: true, ..watch.into() }).await
     }
 
     async fn begin_watch(&self, begin: Begin) -> Result<Watching, Error> {
@@ -281,7 +281,7 @@ impl Client {
 
     /// A watch that buffers bursts of events, instead of fetching them from the history again.
     pub(crate) async fn watch_bursts(&self, watch: Watch) -> Result<Watching, Error> {
-        let begin = Begin { omit_long_previous: watch.return_previous, watch };
+        let begin = Begin { omit_long_previous: watch.return_previous, ..watch.into() };
         self.shared.watches.begin(self.runtime(), begin, BURST_BYTES, self.deadline()).await
     }
 

@@ -63,7 +63,7 @@ const NATIVE: Rules = &[
     (
         "watch",
         "prefix|key|start=key from_revision=revision? filters=[put/delete]~ return_previous! \
-         omit_long_previous! progress_ms=time~",
+         omit_long_previous! progress_ms=time~ shared_progress!",
     ),
     ("wait", "queue=name"),
     ("wait", "place=key fence=revision slots=number~"),

@@ -131,6 +131,8 @@ struct Watch {
     previous: Previous,
     /// The interval between progress reports, and the time of the next one.
     progress: Option<(Duration, Moment)>,
+    /// See [`Begin::shared_progress`].
+    shares_progress: bool,
     /// The lowest revision still to send. It is not updated while the watch is live.
     next: u64,
     delivery: Delivery,
@@ -313,11 +315,16 @@ impl Watches {
         if let Some((_, at)) = progress {
             self.due.insert((at, name));
         }
-        let keys = Keys::of(&watch.keys);
-        let filters = watch.filters.clone();
-        let previous = Previous::of(begin);
-        let delivery = Delivery::Full;
-        let watch = Watch { keys, filters, listing: None, previous, progress, next, delivery };
+        let watch = Watch {
+            keys: Keys::of(&watch.keys),
+            filters: watch.filters.clone(),
+            listing: None,
+            previous: Previous::of(begin),
+            progress,
+            shares_progress: begin.shared_progress,
+            next,
+            delivery: Delivery::Full,
+        };
         self.watches.insert(name, watch);
         let connection = self.connections.entry(name.0).or_default();
         connection.watches += 1;

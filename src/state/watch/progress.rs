@@ -1,10 +1,13 @@
 //! Progress reports, which give a watch the current revision even if its keys do not change. The
 //! client can then resume on another node from that revision, without needing older history.
 //!
+//! Idle watches may share one report, which then speaks for all watches of their connection.
+//!
 //! A connection can also ask for one report on all its watches. Kubernetes serves consistent lists
 //! from its cache based on that report, so no event up to the reported revision may
 //! follow it. The request therefore waits while any watch is behind.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,16 +36,35 @@ impl Watches {
     /// cut off.
     pub fn progress(&mut self, now: Moment, out: &mut Notices) {
         let mut encoded = None;
+        let mut tried = BTreeSet::new();
         while let Some((at, name)) = self.due.first().copied()
             && at <= now
         {
             self.due.remove(&(at, name));
             let Some(watch) = self.watches.get_mut(&name) else { continue };
-            let Some((every, next)) = &mut watch.progress else { continue };
-            *next = now + *every;
-            self.due.insert((*next, name));
-            self.send_progress(name, &mut encoded, out);
+            watch.postpone_progress(name, now, &mut self.due);
+            if watch.shares_progress && tried.insert(name.0) && self.have_all_reached(name.0) {
+                self.send_shared_progress(name, now, out);
+            } else {
+                self.send_progress(name, &mut encoded, out);
+            }
         }
+    }
+
+    /// Whether all watches of a connection have been sent all their events, and it has room for more.
+    fn have_all_reached(&self, connection: u64) -> bool {
+        let mut all = self.watches.range((connection, 0)..=(connection, u64::MAX));
+        !self.is_full(connection) && all.all(|(_, watch)| has_reached(watch, self.published))
+    }
+
+    /// Sends one report for all watches of this watch's connection.
+    fn send_shared_progress(&mut self, name: WatchId, now: Moment, out: &mut Notices) {
+        for (other, watch) in self.watches.range_mut((name.0, 0)..=(name.0, u64::MAX)) {
+            if watch.shares_progress {
+                watch.postpone_progress(*other, now, &mut self.due);
+            }
+        }
+        self.send(name, encode_progress(self.published, self.store, true), out);
     }
 
     /// Sends a final progress report before the node stops. Clients can then resume on other nodes,
@@ -66,7 +88,7 @@ impl Watches {
                 let notice = Notice::Stream(StreamNotice::Progress(self.published));
                 return self.queue_notice(name, notice, (0, NOTICE_BYTES), out);
             }
-            let progress = || encode_progress(self.published, self.store);
+            let progress = || encode_progress(self.published, self.store, false);
             let event = encoded.get_or_insert_with(progress).clone();
             self.send(name, event, out);
         }
@@ -95,6 +117,22 @@ impl Watches {
             out.add(connection, 0, Notice::Stream(StreamNotice::AllProgress(published)));
             false
         });
+    }
+}
+
+impl Watch {
+    /// Makes the next report due a whole interval after `now`.
+    fn postpone_progress(
+        &mut self,
+        name: WatchId,
+        now: Moment,
+        due: &mut BTreeSet<(Moment, WatchId)>,
+    ) {
+        if let Some((every, next)) = &mut self.progress {
+            due.remove(&(*next, name));
+            *next = now + *every;
+            due.insert((*next, name));
+        }
     }
 }
 

@@ -56,12 +56,12 @@ impl WatchState {
 
     /// The request to send to a node.
     pub(super) fn wanted(&self) -> Begin {
-        let Begin { watch, omit_long_previous } = self.begin.clone();
+        let watch = self.begin.watch.clone();
         let progress_ms = match watch.progress_ms {
             0 => PROGRESS_MS,
             asked => asked.min(PROGRESS_MS),
         };
-        Begin { watch: Watch { progress_ms, ..watch }, omit_long_previous }
+        Begin { watch: Watch { progress_ms, ..watch }, ..self.begin }
     }
 
     /// Records that the watch began on a node at `revision`.

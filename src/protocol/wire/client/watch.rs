@@ -23,11 +23,13 @@ pub struct Begin {
     /// Whether to leave out the previous entries if they make a revision's events too long.
     /// Otherwise the watch ends at that revision.
     pub omit_long_previous: bool,
+    /// Whether one progress report for all watches of the connection may replace this watch's own.
+    pub shared_progress: bool,
 }
 
 impl From<Watch> for Begin {
     fn from(watch: Watch) -> Self {
-        Self { watch, omit_long_previous: false }
+        Self { watch, omit_long_previous: false, shared_progress: false }
     }
 }
 

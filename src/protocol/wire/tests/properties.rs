@@ -355,11 +355,13 @@ fn watch() -> impl Strategy<Value = WatchOp> {
         }),
     ];
     let kinds = prop::sample::subsequence(EventKind::ALL.to_vec(), 0..=EventKind::ALL.len());
-    let begin = (keys, kinds, any::<(u64, bool, u64, bool)>()).prop_map(|(keys, filters, more)| {
-        let (from_revision, return_previous, progress_ms, omit_long_previous) = more;
-        let watch = Watch { keys, from_revision, filters, return_previous, progress_ms };
-        WatchOp::Begin(Begin { watch, omit_long_previous })
-    });
+    let begin =
+        (keys, kinds, any::<(u64, bool, u64, bool, bool)>()).prop_map(|(keys, filters, more)| {
+            let (from_revision, return_previous, progress_ms, omit_long_previous, shared_progress) =
+                more;
+            let watch = Watch { keys, from_revision, filters, return_previous, progress_ms };
+            WatchOp::Begin(Begin { watch, omit_long_previous, shared_progress })
+        });
     let item = "[a-z/]{1,20}".prop_map(|queue| Wait::Item { queue });
     let turn = (blob(1), any::<(u64, u64)>()).prop_map(|(place, (fence, slots))| Wait::Turn {
         place,

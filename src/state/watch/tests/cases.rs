@@ -84,6 +84,32 @@ fn a_watch_that_asked_for_progress_gets_it_when_the_node_stops() {
 }
 
 #[test]
+fn the_watches_of_a_connection_share_one_report_unless_one_has_not_reached_it() {
+    let history = History::of_test(1 << 20);
+    let mut watches = Watches::new(Bounds::default(), 1);
+    let begin = |watches: &mut Watches, id: u64, from_revision| {
+        let quiet = Wanted::of(Watched::Key("quiet".into()));
+        let wanted = Wanted { progress_ms: 1_000, from_revision, ..quiet };
+        let op = WatchOp::Begin(Begin { shared_progress: true, ..wanted.into() });
+        watches.request(1, id, &op, Moment(id * 5_000), &history, &mut Notices::default());
+    };
+    let reports = |watches: &mut Watches, tenths: std::ops::Range<u64>| {
+        let mut out = Notices::default();
+        tenths.for_each(|tenth| watches.progress(Moment(tenth * 100_000), &mut out));
+        out.into_iter().flat_map(|(_, all)| all).map(|(_, notice)| notice).collect::<Vec<_>>()
+    };
+    let report = |is_for_all| {
+        let store = StoreId::UNKNOWN;
+        Notice::Event(quorate_protocol::wire::client::encode_progress(1, store, is_for_all))
+    };
+    (1..=100).for_each(|id| begin(&mut watches, id, 0));
+    assert_eq!(reports(&mut watches, 0..30), [report(true), report(true), report(true)]);
+    begin(&mut watches, 101, 50);
+    let own = reports(&mut watches, 30..40);
+    assert!(own.len() == 100 && own.iter().all(|notice| *notice == report(false)));
+}
+
+#[test]
 fn omit_long_previous_drops_previous_entries_that_do_not_fit() {
     let mut history = History::of_test(1 << 30);
     let mut watches = Watches::new(
@@ -92,7 +118,7 @@ fn omit_long_previous_drops_previous_entries_that_do_not_fit() {
     );
     for (id, omit_long_previous) in [(1, false), (2, true)] {
         let watch = Wanted { return_previous: true, ..Wanted::of(Watched::Key("a".into())) };
-        let op = WatchOp::Begin(Begin { watch, omit_long_previous });
+        let op = WatchOp::Begin(Begin { omit_long_previous, ..watch.into() });
         watches.request(1, id, &op, Moment(0), &history, &mut Notices::default());
     }
     // The previous value has the same length.

@@ -206,7 +206,7 @@ fn put_admin(out: &mut BytesMut, admin: &Admin) {
 }
 
 fn put_watch(out: &mut BytesMut, begin: &Begin) {
-    let Begin { watch, omit_long_previous } = begin;
+    let Begin { watch, omit_long_previous, shared_progress } = begin;
     let Watch { keys, from_revision, filters, return_previous, progress_ms } = watch;
     let optional = [
         *from_revision != 0,
@@ -214,6 +214,7 @@ fn put_watch(out: &mut BytesMut, begin: &Begin) {
         *return_previous,
         *omit_long_previous,
         *progress_ms != 0,
+        *shared_progress,
     ];
     let which = if matches!(keys, Watched::Range { .. }) { 2 } else { 1 };
     pack::map(out, which + count(optional));
@@ -234,13 +235,14 @@ fn put_watch(out: &mut BytesMut, begin: &Begin) {
     flag(out, "return_previous", *return_previous);
     flag(out, "omit_long_previous", *omit_long_previous);
     uint_unless_0(out, "progress_ms", *progress_ms);
+    flag(out, "shared_progress", *shared_progress);
 }
 
 /// Encodes a watch's events as a `result` map: `{event: {...}}`.
 #[must_use]
 pub fn encode_event(events: &Events) -> Bytes {
     let mut out = BytesMut::with_capacity(256);
-    put_event_head(&mut out, events.revision, StoreId::UNKNOWN);
+    put_event_head(&mut out, events.revision, StoreId::UNKNOWN, false);
     pack::array(&mut out, events.events.len());
     for event in &events.events {
         pack::map(&mut out, 2 + count([event.previous.is_some()]));
@@ -252,22 +254,23 @@ pub fn encode_event(events: &Events) -> Bytes {
 }
 
 /// Encodes a progress report: an empty event list, meaning that all events up to `revision` were
-/// sent.
+/// sent. With `is_for_all`, that holds for every watch of the connection.
 #[must_use]
-pub fn encode_progress(revision: u64, store: StoreId) -> Bytes {
+pub fn encode_progress(revision: u64, store: StoreId, is_for_all: bool) -> Bytes {
     let mut out = BytesMut::with_capacity(64);
-    put_event_head(&mut out, revision, store);
+    put_event_head(&mut out, revision, store, is_for_all);
     pack::array(&mut out, 0);
     out.freeze()
 }
 
 /// Writes the part of an event result that precedes the list of events.
-fn put_event_head(out: &mut BytesMut, revision: u64, store: StoreId) {
+fn put_event_head(out: &mut BytesMut, revision: u64, store: StoreId, is_for_all: bool) {
     pack::map(out, 1);
     pack::text(out, "event");
-    pack::map(out, 2 + count([store.is_known()]));
+    pack::map(out, 2 + count([store.is_known(), is_for_all]));
     uint(out, "revision", revision);
     uint_unless_0(out, "store", store.0);
+    flag(out, "all", is_for_all);
     pack::text(out, "events");
 }
 

@@ -9,17 +9,19 @@ use crate::wire::scan::{Reader, Token};
 
 impl<'a> Arguments<'a, '_> {
     pub(super) fn watch(&mut self) -> Result<Op, Failure> {
-        let [key, start, end, prefix, from, filters, previous, omit, progress] = self.pick([
-            "key",
-            "start",
-            "end",
-            "prefix",
-            "from_revision",
-            "filters",
-            "return_previous",
-            "omit_long_previous",
-            "progress_ms",
-        ])?;
+        let [key, start, end, prefix, from, filters, previous, omit, progress, shared] = self
+            .pick([
+                "key",
+                "start",
+                "end",
+                "prefix",
+                "from_revision",
+                "filters",
+                "return_previous",
+                "omit_long_previous",
+                "progress_ms",
+                "shared_progress",
+            ])?;
         let watch = Watch {
             keys: self.watched(key, start, end, prefix)?,
             from_revision: uint(self.op, "from_revision", from)?,
@@ -28,7 +30,8 @@ impl<'a> Arguments<'a, '_> {
             progress_ms: uint(self.op, "progress_ms", progress)?,
         };
         let omit_long_previous = self.flag("omit_long_previous", omit)?;
-        Ok(Op::Watch(WatchOp::Begin(Begin { watch, omit_long_previous })))
+        let shared_progress = self.flag("shared_progress", shared)?;
+        Ok(Op::Watch(WatchOp::Begin(Begin { watch, omit_long_previous, shared_progress })))
     }
 
     /// Decodes the keys to watch: either a key, a range or a prefix.
