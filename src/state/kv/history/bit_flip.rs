@@ -26,7 +26,7 @@ impl History {
 
 impl Chunk {
     fn flip_bit(&mut self, flip: &mut BitFlip) {
-        let Self { stamps, stamps_hash, weight, last_revision, changes: _ } = self;
+        let Self { stamps, stamps_hash, weight, last_revision, has_removals: _, changes: _ } = self;
         for number in [stamps_hash, &mut weight.bytes, &mut weight.memory, last_revision] {
             flip.number(number);
         }

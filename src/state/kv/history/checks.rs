@@ -57,7 +57,8 @@ impl Chunk {
 
     fn matches_changes(&self) -> bool {
         let weight: Weight = self.changes.iter().map(KeyChange::weight).sum();
-        weight == self.weight && self.matches_last_change()
+        let has_removals = self.changes.iter().any(|change| change.kind == EventKind::Delete);
+        weight == self.weight && has_removals == self.has_removals && self.matches_last_change()
     }
 
     pub(super) fn matches_last_change(&self) -> bool {

@@ -31,8 +31,8 @@ const BYTES_PER_RUN_KEY: u64 = 64 << 10;
 type PositionsByKey = OrdMap<(SmallBytes, u64), ChangePosition>;
 
 /// A removed key, and the revision of its removal.
-type Removal<'a> = (&'a SmallBytes, u64);
-type Removals<'a> = Box<dyn Iterator<Item = Removal<'a>> + 'a>;
+pub(super) type Removal<'a> = (&'a SmallBytes, u64);
+pub(super) type Removals<'a> = Box<dyn Iterator<Item = Removal<'a>> + 'a>;
 
 /// Where a change is in the history.
 #[derive(Clone, Copy, Debug)]
@@ -195,7 +195,7 @@ impl History {
     }
 }
 
-fn directed<'a>(
+pub(super) fn directed<'a>(
     removals: impl DoubleEndedIterator<Item = Removal<'a>> + 'a,
     reverse: bool,
 ) -> Removals<'a> {

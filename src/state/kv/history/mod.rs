@@ -62,6 +62,7 @@ mod contradictions;
 pub(super) mod encoding;
 pub(super) mod evicted_deletes;
 mod index;
+mod later_removals;
 pub(super) mod listing;
 mod lost_values;
 mod range_deletes;
@@ -99,6 +100,7 @@ pub(super) struct Chunk {
     stamps_hash: u64,
     weight: Weight,
     last_revision: u64,
+    has_removals: bool,
 }
 
 impl Chunk {
@@ -114,6 +116,7 @@ impl Chunk {
         index.add(&change, ChangePosition { chunk: position, change: self.changes.len() }, bound);
         self.weight += change.weight();
         self.last_revision = change.revision;
+        self.has_removals |= change.kind == EventKind::Delete;
         self.changes.push(change);
     }
 }

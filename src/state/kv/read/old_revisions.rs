@@ -137,7 +137,8 @@ impl<'a> Past<'a> {
         let all: Boxed<'a, _> = if self.is_current() {
             Box::new(current)
         } else {
-            let removals = self.history.removals(start, end, reverse);
+            let removals =
+                self.history.removals_since(self.revision, (start, end), reverse, allowance);
             Box::new(merged(current, allowance.limit(removals), self.revision, reverse))
         };
         let Some(listing) = self.listing else { return all };

@@ -205,6 +205,35 @@ fn an_old_revision_takes_few_steps_however_much_changed_since() {
 }
 
 #[test]
+fn an_old_revision_takes_few_steps_however_much_was_removed_before_it() {
+    let mut replica = keeping(64 << 20);
+    let key = |number: u64| format!("q/{number:05}");
+    (0..20_000).for_each(|number| drop(replica.write(put(&key(number), "v")).unwrap()));
+    let is_left = |number: &u64| number % 1_000 == 7;
+    for number in (0..20_000).filter(|number| !is_left(number)) {
+        replica.write(delete(&key(number))).unwrap();
+    }
+    let revision = replica.revision();
+    for number in (0..20_000).filter(is_left).step_by(2) {
+        for op in [delete(&key(number)), put(&key(number + 1), "new"), delete(&key(number + 1))] {
+            replica.write(op).unwrap();
+        }
+    }
+    for state in [&replica.state, &sent_as_snapshot(&replica.state)] {
+        for reverse in [false, true] {
+            let keys = KeyRange::between(key(1_000), key(17_000));
+            let selection = Selection::of(Range { revision, reverse, ..Range::of(keys) });
+            let found = entries(state.select_within(&selection, None, 4_000).unwrap().map(whole));
+            let mut expected: Vec<_> = (1_000..17_000).filter(is_left).map(key).collect();
+            if reverse {
+                expected.reverse();
+            }
+            assert_eq!(found.into_iter().map(|entry| entry.key).collect::<Vec<_>>(), expected);
+        }
+    }
+}
+
+#[test]
 fn large_deletes_take_little_of_the_index_and_can_be_read_back_from_any_key() {
     let mut replica = keeping(2 << 20);
     let key = |number: u64| format!("k/{number:04}");
