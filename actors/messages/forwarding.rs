@@ -9,11 +9,11 @@ use actix::{Message, Recipient};
 use bytes::Bytes;
 use quorate_core::forward::Call;
 use quorate_core::wire::forward::{Answer, Request};
-use quorate_protocol::types::{Position, Term};
+use quorate_protocol::types::{Index, Position, Term};
 use quorate_protocol::wire::client::Relay;
 
-use super::HelloReply;
 use super::reply::Reply;
+use super::{HelloReply, Question};
 
 /// Execute these calls, no matter which node leads.
 #[derive(Message)]
@@ -35,10 +35,15 @@ pub struct Returned {
 #[rtype(result = "()")]
 pub struct RecallMissed(pub Vec<(Bytes, Reply)>);
 
-/// The leader has answered the write at this position, so it is committed.
+/// The leader has answered a write, so it is committed.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Committed(pub Position);
+pub struct Committed {
+    /// The write's entry.
+    pub position: Position,
+    /// They follow the entry to the state machine, whose thread then wakes once for both.
+    pub questions: Vec<(Index, Question)>,
+}
 
 /// Let followers commit the commands proposed so far, because a distant member waits for them.
 #[derive(Message)]

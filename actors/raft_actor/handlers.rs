@@ -36,7 +36,6 @@ inputs! {
     Installed { position, timed, rest } => Input::Installed { position, timed, rest },
     BytesArrived(from) => raft::Input::Arriving { from },
     Expedite {} => raft::Input::Expedite,
-    Committed(position) => raft::Input::Committed(position),
     Fetched { peer, after, found } => raft::Input::Fetched { peer, after, found },
     Connected { peer } => raft::Input::Connected { peer },
     Disconnected { peer } => raft::Input::Disconnected { peer },
@@ -72,6 +71,14 @@ impl Handler<Persisted> for RaftActor {
     fn handle(&mut self, Persisted { seq, then }: Persisted, ctx: &mut Self::Context) {
         self.below.peers.transmit(then);
         self.absorb(raft::Input::Persisted { seq }.into(), ctx);
+    }
+}
+
+impl Handler<Committed> for RaftActor {
+    type Result = ();
+    fn handle(&mut self, Committed { position, questions }: Committed, ctx: &mut Self::Context) {
+        self.after_entries.extend(questions);
+        self.absorb(raft::Input::Committed(position).into(), ctx);
     }
 }
 

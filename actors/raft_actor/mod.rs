@@ -70,6 +70,8 @@ pub struct RaftActor {
     metrics: Metrics,
     idle_ticks: IdleTicks,
     saved_levels: SavedLevels,
+    /// Questions for the state machine, which the next drain sends after its entries.
+    after_entries: Vec<(Index, Question)>,
     /// The most inputs between two drains.
     batch: usize,
     /// How many inputs there were since the last [`Drain`].
@@ -103,6 +105,7 @@ impl RaftActor {
             metrics,
             idle_ticks: IdleTicks::new(ticks),
             saved_levels: SavedLevels::new(&parts.shared, &parts.metadata),
+            after_entries: Vec::new(),
             batch: settings.queues.batch,
             absorbed: 0,
             parts,
@@ -163,6 +166,7 @@ impl RaftActor {
         }
         self.change_state(&mut effects, ctx);
         self.compact(&mut effects);
+        effects.reads.append(&mut self.after_entries);
         self.release_reads(effects.reads, now);
         if !effects.answers.is_empty() {
             let mut answers = Answers::default();

@@ -82,8 +82,7 @@ impl Local {
         let unanswered =
             answer_from_summary(&self.node_status.shared, vec![(position.index, question)]);
         if !unanswered.is_empty() {
-            self.raft.do_send(Committed(position));
-            self.state_machine.do_send(Query(unanswered));
+            self.raft.do_send(Committed { position, questions: unanswered });
         }
     }
 }

@@ -25,10 +25,12 @@ pub(crate) mod incoming;
 pub(crate) mod link;
 pub(crate) mod local;
 mod unsent_answers;
+mod write_holds;
 
 use link::Links;
 use local::Local;
 pub(crate) use quorate_core::forward::Call;
+use write_holds::WriteHolds;
 
 /// How many calls may wait in addition to `limits.http_requests`, for renewals and locks. The
 /// gateway queues callers before this limit is reached.
@@ -57,6 +59,9 @@ pub(crate) struct ForwardActor {
     batching: Batching,
     /// Ends the wait of the calls that are being gathered.
     batch_timer: Option<SpawnHandle>,
+    holds: WriteHolds,
+    /// The writes that the forwarder gets when their hold ends.
+    held: Vec<(Call, Reply)>,
     /// The one timer for all calls, and the pause that it was set for.
     timer: Option<(SpawnHandle, Duration)>,
 }
@@ -83,6 +88,8 @@ impl ForwardActor {
             is_drain_due: false,
             batching: Batching::default(),
             batch_timer: None,
+            holds: WriteHolds::default(),
+            held: Vec::new(),
             timer: None,
         }
     }
@@ -108,6 +115,29 @@ impl ForwardActor {
             })
         });
         self.local.node_status.clock.now()
+    }
+
+    /// Counts these calls if they are writes. No write overtakes a held one.
+    fn should_hold(&mut self, calls: &[(Call, Reply)]) -> bool {
+        if !calls.iter().all(|(call, _)| matches!(call, Call::Write { .. })) {
+            return false;
+        }
+        let now = self.local.node_status.clock.now();
+        self.holds.arrived(now, calls.len(), self.batching.is_idle()) || !self.held.is_empty()
+    }
+
+    fn submit(&mut self, calls: Vec<(Call, Reply)>, ctx: &mut Context<Self>) {
+        if self.local.node_status.shutdown_stage.is_stopping() {
+            return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
+        }
+        let now = self.gather(calls.len(), ctx);
+        for (call, reply) in calls {
+            // An operator's command may be the remedy.
+            match supervisor::refusal().filter(|_| !matches!(call, Call::Admin(_))) {
+                Some(refusal) => reply.fail(refusal),
+                None => self.forwarder.submit(now, call, reply),
+            }
+        }
     }
 
     fn act(&mut self, ctx: &mut Context<Self>) {
@@ -196,17 +226,16 @@ impl Actor for ForwardActor {
 impl Handler<Submit> for ForwardActor {
     type Result = ();
     fn handle(&mut self, Submit(calls): Submit, ctx: &mut Self::Context) {
-        if self.local.node_status.shutdown_stage.is_stopping() {
-            return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
+        if !self.should_hold(&calls) {
+            return self.submit(calls, ctx);
         }
-        let now = self.gather(calls.len(), ctx);
-        for (call, reply) in calls {
-            // An operator's command may be the remedy.
-            match supervisor::refusal().filter(|_| !matches!(call, Call::Admin(_))) {
-                Some(refusal) => reply.fail(refusal),
-                None => self.forwarder.submit(now, call, reply),
-            }
+        if self.held.is_empty() {
+            ctx.run_later(LONGEST_WAIT, |actor, ctx| {
+                let held = std::mem::take(&mut actor.held);
+                actor.submit(held, ctx);
+            });
         }
+        self.held.extend(calls);
     }
 }
 
@@ -240,7 +269,7 @@ impl Handler<CountWaiting> for ForwardActor {
         self.act(ctx);
         // Without a leader the sessions are left to expire: the whole cluster may be stopping.
         let is_closing = self.forwarder.needs_leader() && self.local.node_status.leader().is_some();
-        waiting + usize::from(is_closing)
+        waiting + self.held.len() + usize::from(is_closing)
     }
 }
 

@@ -30,6 +30,12 @@ impl Batching {
         self.in_flight -= finished;
     }
 
+    /// Whether all calls are answered.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.new + self.in_flight == 0
+    }
+
     /// Whether the new calls should wait for more. Once they are as many as the calls in flight,
     /// they are sent at once, to keep the disks busy.
     #[must_use]
