@@ -8,6 +8,8 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** Replies repeat a few field names, so short texts are cached by a hash of their bytes. */
 const knownTexts = Array.from({ length: 1024 }, () => "");
 const MAX_KNOWN_BYTES = 20;
+/** Up to this length, a loop copies bytes faster than `slice` does. */
+const SHORT_BYTES = 64;
 
 /**
  * Values that consist of their type byte.
@@ -44,7 +46,10 @@ class Reader {
   /** @param {number} count */
   raw(count) {
     const at = this.take(count);
-    return this.bytes.slice(at, at + count);
+    if (count > SHORT_BYTES) return this.bytes.slice(at, at + count);
+    const copy = new Uint8Array(count);
+    for (let index = 0; index < count; index += 1) copy[index] = this.bytes[at + index];
+    return copy;
   }
 
   /** @param {number} count */

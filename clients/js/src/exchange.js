@@ -2,10 +2,10 @@
 
 import { Call } from "./call.js";
 import { outcome } from "./errors.js";
-import { CHECK_MS } from "./monitor.js";
+import { CHECK_MS, idleCheckMs } from "./monitor.js";
 import { Moment } from "./platform.js";
 import { SLOW } from "./trouble.js";
-import { sleep } from "./waiting.js";
+import { Alarm, sleep } from "./waiting.js";
 
 /**
  * @import { Calls } from "./calls.js"
@@ -29,6 +29,7 @@ export class Exchange {
   /** When the pause after an overload ends. */
   #resendAt = Infinity;
   #socket;
+  #alarm;
   #confirmation;
   #calls;
   #monitor;
@@ -47,6 +48,7 @@ export class Exchange {
    */
   constructor(socket, confirmation, calls, monitor, selector, stale, trouble) {
     this.#socket = socket;
+    this.#alarm = new Alarm(() => socket.interrupt());
     this.#confirmation = confirmation;
     this.#calls = calls;
     this.#monitor = monitor;
@@ -96,10 +98,17 @@ export class Exchange {
     this.#send([calls.dispatch(bye)]);
   }
 
-  /** Waits a moment for replies, and passes them to their calls. */
+  /** Stops the timer, once the connection has ended. */
+  end() {
+    this.#alarm.stop();
+  }
+
+  /** Waits for replies until the next check is due, and passes them to their calls. */
   async receive() {
-    const limitMs = Math.min(CHECK_MS, this.#resendAt - performance.now());
-    const replies = await this.#socket.replies(limitMs);
+    const isIdle = this.takesCalls && this.#calls.inFlight.size === 0 && this.#calls.waits.isEmpty;
+    const checkMs = isIdle ? idleCheckMs(this.#socket) : CHECK_MS;
+    this.#alarm.ringWithin(Math.min(checkMs, this.#resendAt - performance.now()));
+    const replies = await this.#socket.replies();
     if (replies.length > 0) this.#monitor.onReplies();
     for (const [id, result] of replies) {
       const call = this.#calls.find(id);
@@ -149,7 +158,9 @@ export class Exchange {
       if (call.keepsSessionAlive) this.#monitor.keptAliveAt = now;
     }
     this.#socket.send(requests, this.#calls.acked());
-    if (wasIdle) this.#monitor.silentSince = performance.now();
+    if (!wasIdle) return;
+    this.#monitor.silentSince = performance.now();
+    this.#alarm.ringWithin(CHECK_MS);
   }
 
   /**

@@ -1,6 +1,7 @@
 // Reading many keys: page by page, all at one revision, or followed by their changes.
 
 import { Compacted, hasCode, isTemporary } from "./errors.js";
+import { SortedEntries, idOf } from "./sorted-entries.js";
 import { Watch } from "./watch.js";
 import { Entry, after, rangeOf, sameBytes } from "./wire.js";
 
@@ -57,10 +58,11 @@ export class RangeReader {
   async *scan(revision) {
     if (this.#keysLeft === 0) return;
     let page = await this.#page(undefined, revision);
-    yield* page.entries;
-    while (page.next) {
+    for (;;) {
+      // `yield*` would wrap each entry in further promises.
+      for (const entry of page.entries) yield entry;
+      if (!page.next) return;
       page = await this.#page(page.next, page.revision);
-      yield* page.entries;
     }
   }
 
@@ -115,8 +117,7 @@ export class RangeReader {
    * @returns {AsyncGenerator<Change, void>}
    */
   async *follow(pool, onCurrent) {
-    /** @type {Map<string, Entry>} */
-    const known = new Map();
+    const known = new SortedEntries();
     let hasStarted = false;
     for (;;) {
       this.#options.signal?.throwIfAborted();
@@ -200,58 +201,36 @@ export class RangeReader {
 }
 
 /**
- * The key with one character per byte: usable in a Map, and sorted like the bytes.
- * @param {{key: Uint8Array}} entry
- */
-export function idOf(entry) {
-  return Array.from(entry.key, (byte) => String.fromCharCode(byte)).join("");
-}
-
-/**
- * @param {Map<string, Entry>} entries
- * @param {Change} change
- */
-export function apply(entries, { kind, entry }) {
-  if (kind === "put") entries.set(idOf(entry), entry);
-  else entries.delete(idOf(entry));
-}
-
-/**
  * @param {Entry[]} entries
  * @param {Map<string, Change>} changes
  */
 function merge(entries, changes) {
   if (changes.size === 0) return entries;
-  const merged = new Map(entries.map((entry) => [idOf(entry), entry]));
-  for (const change of changes.values()) apply(merged, change);
-  return inKeyOrder(merged);
-}
-
-/** @param {Map<string, Entry>} entries */
-export function inKeyOrder(entries) {
-  return [...entries].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry);
+  const merged = new SortedEntries(entries);
+  for (const change of changes.values()) merged.apply(change);
+  return merged.toArray();
 }
 
 /**
  * Passes changes on, and applies each to the known entries.
- * @param {Map<string, Entry>} known
+ * @param {SortedEntries} known
  * @param {Iterable<Change> | AsyncIterable<Change>} changes
  */
 async function* track(known, changes) {
   for await (const change of changes) {
-    apply(known, change);
+    known.apply(change);
     yield change;
   }
 }
 
 /**
  * The changes that turn the known entries into the listing.
- * @param {Map<string, Entry>} known
+ * @param {SortedEntries} known
  * @param {Listing} listing
  * @returns {Generator<Change, void>}
  */
 export function* difference(known, { entries, revision }) {
-  const missing = new Map(known);
+  const missing = known.toMap();
   for (const entry of entries) {
     const id = idOf(entry);
     const previous = missing.get(id) ?? null;

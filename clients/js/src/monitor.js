@@ -8,13 +8,26 @@ import { PATIENCE_MS } from "./socket.js";
  * @import { Socket } from "./socket.js"
  */
 
-/** How often a connection is checked for silence. */
+/** How often a connection with calls or waits is checked for silence. */
 export const CHECK_MS = 100;
 /** Requests of this total size can hold up a ping on a narrow link. */
 const LARGE_BYTES = 64 << 10;
 const MAX_SILENCE_MS = 16_000;
 /** A node owes a waiter nothing. After this silence, a ping shows whether it is still there. */
 const WAITER_PING_MS = 1000;
+
+/**
+ * How often an idle session is checked: often enough for the ping that keeps it alive.
+ * @param {Socket} socket
+ */
+export function idleCheckMs(socket) {
+  return pingMs(socket) / 4;
+}
+
+/** @param {Socket} socket */
+function pingMs(socket) {
+  return (socket.limits.session_ttl_ms ?? 60_000) / 3;
+}
 
 /** Thrown when the session leaves a node because it does not answer. */
 export class Silence extends Error {}
@@ -53,7 +66,7 @@ export class Monitor {
     const limitMs = Math.max(this.#limitMs, socket.patienceMs);
     if (silentMs > limitMs) throw this.#giveUp(inFlight, limitMs);
     if (hasWaits && inFlight.size === 0 && now - this.silentSince > WAITER_PING_MS) return true;
-    return now - this.keptAliveAt > (socket.limits.session_ttl_ms ?? 60_000) / 3;
+    return now - this.keptAliveAt > pingMs(socket);
   }
 
   /**

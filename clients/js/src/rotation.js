@@ -7,7 +7,7 @@ import { sleep } from "./waiting.js";
 
 /**
  * @import { Calls } from "./calls.js"
- * @import { Dial } from "./socket.js"
+ * @import { Dial, Socket } from "./socket.js"
  * @import { Token, Tokens } from "./tokens.js"
  */
 
@@ -50,20 +50,22 @@ export class Rotation {
   /**
    * Looks for a new token, and tries it on a connection of its own.
    * @param {Dial} dial
-   * @param {string} address
+   * @param {Socket} current the session's connection
    * @param {AbortSignal} signal aborted when the session leaves that node
    */
-  async follow(dial, address, signal) {
+  async follow(dial, current, signal) {
     while (!signal.aborted) {
       try {
         await this.#tokens.poll(signal);
         if (this.#tokens.needsTrial) {
-          const socket = await dial(address, signal);
+          const socket = await dial(current.address, signal);
           await socket.hello(0, undefined, this.#tokens.newest).finally(() => socket.close());
         }
       } catch {
         // The next round tries again.
       }
+      // An idle session would notice the change only at its next check.
+      if (this.isDue) current.interrupt();
       await sleep(POLL_MS, signal);
     }
   }

@@ -310,7 +310,7 @@ export class Session {
     const { signal } = this.connection;
     const probes = new Probes(socket, this.#selector, this.scout, dial, signal);
     this.#moveToBetterNode(probes, signal);
-    this.#rotation.follow(dial, socket.address, signal);
+    this.#rotation.follow(dial, socket, signal);
     const listMembers = async () => this.#add("members", {}, Infinity, signal).answer;
     this.scout.refresh(socket, listMembers, signal);
     while (this.state !== "closed") {
@@ -362,6 +362,7 @@ export class Session {
     for await (const address of probes.betterNodes()) {
       if (!this.#takesCalls) continue;
       this.#betterNode = address;
+      this.#socket?.interrupt();
       await sleep(MOVE_MS, signal);
       this.#betterNode = undefined;
     }
@@ -386,6 +387,7 @@ export class Session {
     this.#calls.onDisconnect();
     this.#calls.waits.onDisconnect(this.state === "closed");
     if (this.#exchange?.hasSessionEnded) this.#calls.expire();
+    this.#exchange?.end();
     this.#exchange = undefined;
     this.#setState("connecting");
     this.#stale.rescue();

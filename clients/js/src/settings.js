@@ -99,8 +99,8 @@ function guarded(name, callback) {
 export class Security {
   /** @type {Settings["token"]} */
   #token;
-  /** Whether the token is a function that was called since it was set. */
-  hasCalledTokenFunction = false;
+  /** Whether the token has been read since it was set. A file's token may always have changed. */
+  hasReadToken = false;
   #files;
   #log;
   /** @type {Map<string, string | undefined>} The last usable contents of each file. */
@@ -133,13 +133,13 @@ export class Security {
       throw new TypeError(`a token must be text, not ${typeof token}`);
     }
     this.#token = token;
-    this.hasCalledTokenFunction = false;
+    this.hasReadToken = false;
   }
 
   async token() {
+    this.hasReadToken = this.#token !== undefined || !this.#files.tokenFile;
     const source = this.#token ?? (await this.#read("tokenFile", this.#files.tokenFile));
     if (typeof source !== "function") return source?.trim();
-    this.hasCalledTokenFunction = true;
     const token = await source();
     if (typeof token !== "string") throw new SetupError("the function `token` returned no text");
     return token.trim();

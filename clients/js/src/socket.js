@@ -235,14 +235,20 @@ export class Socket {
 
   /**
    * Waits for new replies. Returns none after the limit, and throws once the connection is closed.
-   * @param {number} limitMs
+   * @param {number} [limitMs]
    */
   async replies(limitMs) {
     if (this.#received.length === 0 && !this.#closeReason) {
-      await waitAtMost(limitMs, this.#changed.wait());
+      const changed = this.#changed.wait();
+      await (limitMs === undefined ? changed : waitAtMost(limitMs, changed));
     }
     if (this.#received.length === 0 && this.#closeReason) throw this.#closeReason;
     return this.#received.splice(0);
+  }
+
+  /** Makes a waiting `replies` return now. */
+  interrupt() {
+    this.#changed.wake();
   }
 
   /**

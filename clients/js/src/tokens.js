@@ -60,11 +60,11 @@ export class Tokens {
   }
 
   /**
-   * Like `read`, but does not call the same function again, which may be costly.
+   * Like `read`, but only a file is read again. A function may be costly.
    * @param {AbortSignal} signal
    */
   async poll(signal) {
-    if (!this.#security.hasCalledTokenFunction) await this.read(signal);
+    if (!this.#security.hasReadToken) await this.read(signal);
   }
 
   /**

@@ -1,15 +1,16 @@
 // A local copy of the keys with a prefix, kept current in the background.
 
 import { Compacted, NotExecuted, checkOptions, isTemporary } from "./errors.js";
-import { apply, difference, idOf, inKeyOrder } from "./list.js";
+import { difference } from "./list.js";
 import { addDisposeFallback } from "./platform.js";
+import { SortedEntries, idOf } from "./sorted-entries.js";
 import { refuseExtraArguments } from "./strict.js";
 import { link, onAbort, sleep } from "./waiting.js";
 import { Entry, asBytes, sameBytes } from "./wire.js";
 
 /**
  * @import { Listing } from "./list.js"
- * @import { Change, Watch } from "./watch.js"
+ * @import { Watch } from "./watch.js"
  * @import { Data } from "./wire.js"
  */
 /** @typedef {(signal: AbortSignal) => Promise<{listing: Listing, watch: Watch}>} Load */
@@ -22,8 +23,7 @@ const MAX_PROMISE_DEPTH = 32;
 export class View {
   /** The revision that the view shows. */
   revision = 0;
-  /** @type {Map<string, Entry>} */
-  #entries = new Map();
+  #entries = new SortedEntries();
   #confirmedAt = 0;
   #hasUnseenChanges = false;
   /** Waiters have just been woken, so code that uses the view now has seen its changes. */
@@ -77,13 +77,13 @@ export class View {
       throw new RangeError(`"${name}" is outside this view: its keys begin with "${prefix}"`);
     }
     this.#noteUse();
-    return this.#entries.get(idOf({ key: bytes })) ?? null;
+    return this.#entries.get(idOf({ key: bytes }));
   }
 
   /** All entries in the order of their keys. Later changes do not affect the array. */
   entries() {
     this.#noteUse();
-    return inKeyOrder(this.#entries);
+    return this.#entries.toArray();
   }
 
   /**
@@ -124,7 +124,9 @@ export class View {
   /** @param {Load} load */
   async #load(load) {
     const { listing, watch } = await load(this.#closed.signal);
-    this.#advance([...difference(this.#entries, listing)], listing.revision, performance.now());
+    const hasChanged = !difference(this.#entries, listing).next().done;
+    this.#entries = new SortedEntries(listing.entries);
+    this.#advance(hasChanged, listing.revision, performance.now());
     return watch;
   }
 
@@ -138,7 +140,9 @@ export class View {
       try {
         watch ??= await this.#load(load);
         await watch.waitForNews();
-        this.#advance(watch.takeAll(), watch.nextRevision - 1, watch.confirmedAt);
+        const changes = watch.takeAll();
+        for (const change of changes) this.#entries.apply(change);
+        this.#advance(changes.length > 0, watch.nextRevision - 1, watch.confirmedAt);
       } catch (error) {
         watch = undefined;
         if (!(error instanceof Compacted || isTemporary(error))) this.#failWaiters(error);
@@ -149,15 +153,14 @@ export class View {
   }
 
   /**
-   * @param {Change[]} changes of whole revisions
+   * @param {boolean} hasChanged
    * @param {number} revision
    * @param {number} confirmedAt
    */
-  #advance(changes, revision, confirmedAt) {
-    for (const change of changes) apply(this.#entries, change);
+  #advance(hasChanged, revision, confirmedAt) {
     this.revision = revision;
     this.#confirmedAt = Math.max(this.#confirmedAt, confirmedAt);
-    if (changes.length === 0) return;
+    if (!hasChanged) return;
     this.#hasUnseenChanges = true;
     this.#isWaking = false;
     if (this.#waiters.size > 0) this.#wakeWaiters();

@@ -105,6 +105,36 @@ export function unlessAborted(promise, signal) {
   });
 }
 
+/** One timer for many waits. It rings at the earliest time that was asked for. */
+export class Alarm {
+  #ring;
+  #ringsAt = Infinity;
+  #cancelTimer = () => {};
+
+  /** @param {() => void} ring */
+  constructor(ring) {
+    this.#ring = ring;
+  }
+
+  /** @param {number} delayMs */
+  ringWithin(delayMs) {
+    const at = performance.now() + delayMs;
+    if (at >= this.#ringsAt) return;
+    this.#cancelTimer();
+    this.#ringsAt = at;
+    this.#cancelTimer = startTimer(delayMs, () => {
+      this.#ringsAt = Infinity;
+      this.#ring();
+    });
+  }
+
+  /** It never rings again. */
+  stop() {
+    this.#cancelTimer();
+    this.#ringsAt = -Infinity;
+  }
+}
+
 /** Wakes the one task that waits for something to change. */
 export class Wakeup {
   wake = () => {};

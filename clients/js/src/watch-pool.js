@@ -5,7 +5,7 @@
 // used: a flood of events must not delay the renewal of a lease.
 
 import { encode } from "./encode.js";
-import { errorFrom } from "./errors.js";
+import { errorFrom, hasCode } from "./errors.js";
 import { Route } from "./route.js";
 import { onAbort, sleep, unlessAborted } from "./waiting.js";
 
@@ -14,10 +14,17 @@ import { onAbort, sleep, unlessAborted } from "./waiting.js";
  * @import { Dial, Result, Socket } from "./socket.js"
  * @import { Arguments } from "./wire.js"
  */
-/** @typedef {{receive: (result: Result) => void, fail: (error: unknown) => void}} Subscriber */
+/**
+ * @typedef {object} Subscriber
+ * @property {(result: Result) => void} receive
+ * @property {(error: unknown) => void} fail
+ * @property {boolean} isAccepted whether the node has answered its request
+ */
 
 /** How often a healthy node reports progress on each watch. */
 const PROGRESS_MS = 1000;
+/** The longest wait between checks for silence. A report usually arrives before it ends. */
+const CHECK_MS = 1250;
 /** The default of `limits.watches_per_session`. A node names a lower limit when it refuses. */
 const DEFAULT_CAPACITY = 128;
 const CONNECTION_FULL = /this connection has \d+ watches, the limit is ([1-9]\d*)/;
@@ -69,9 +76,15 @@ export class WatchPool {
   async subscribe(address, request, receive, signal) {
     for (;;) {
       const connection = this.#connectionTo(address);
+      const { sharesProgress } = connection;
       try {
-        await connection.subscribe(request, receive, signal);
+        const args = { ...request, shared_progress: sharesProgress };
+        await connection.subscribe(args, receive, signal);
       } catch (error) {
+        if (sharesProgress && hasCode(error, "unsupported")) {
+          connection.sharesProgress = undefined;
+          continue;
+        }
         // The next watch starts at the session's node, which an idle session would not leave.
         if (connection.isInDoubt) this.#session.checkNode();
         const [, limit] = CONNECTION_FULL.exec(String(error)) ?? [];
@@ -122,6 +135,8 @@ class Connection {
   #silentMs = 0;
   /** A watch was requested, and nothing has arrived since. It may have been given up. */
   isInDoubt = false;
+  /** @type {true | undefined} Asks for one report on all watches, which 0.8.0 refuses. */
+  sharesProgress = true;
 
   /**
    * @param {string} address
@@ -147,7 +162,7 @@ class Connection {
       if (this.#endReason) throw this.#endReason;
       const id = this.#send(socket, "watch", { ...request, progress_ms: PROGRESS_MS });
       await new Promise((_, fail) => {
-        this.#subscribers.set(id, { receive, fail });
+        this.#subscribers.set(id, { receive, fail, isAccepted: false });
         stopListening = onAbort(signal, () => {
           if (this.#subscribers.delete(id)) this.#send(socket, "unwatch", { watch: id });
           fail(signal.reason);
@@ -175,25 +190,45 @@ class Connection {
   async #receive(socket) {
     const start = performance.now();
     const limitMs = PROGRESS_MS + socket.patienceMs;
-    const replies = await socket.replies(Math.min(PROGRESS_MS, limitMs - this.#silentMs));
+    const replies = await socket.replies(Math.min(CHECK_MS, limitMs - this.#silentMs));
     if (replies.length > 0) this.isInDoubt = false;
     // Time beyond the limit means that this program was busy, so it does not count as silence.
-    this.#silentMs += Math.min(performance.now() - start, PROGRESS_MS);
+    this.#silentMs += Math.min(performance.now() - start, CHECK_MS);
     for (const [id, result] of replies) {
       // Only events count: a node that is cut off from its leader still accepts watches.
       if (result.event) this.#silentMs = 0;
       // The next connection presents the current token. If that is refused too, the watches end.
       if (result.error?.code === "unauthenticated") throw new Error(result.error.message);
-      const subscriber = this.#subscribers.get(id);
-      if (result.error) {
-        this.#subscribers.delete(id);
-        subscriber?.fail(errorFrom(result.error));
-      } else {
-        subscriber?.receive(result);
-      }
+      if (result.event?.all) this.#deliverToAll(result);
+      else this.#deliver(id, result);
     }
     if (replies.length === 0 && this.users === 0) throw new Error("the connection is unused");
     if (this.#silentMs >= limitMs) throw new Error("the node is silent");
+  }
+
+  /**
+   * @param {number} id
+   * @param {Result} result
+   */
+  #deliver(id, result) {
+    const subscriber = this.#subscribers.get(id);
+    if (!subscriber) return;
+    if (result.error) {
+      this.#subscribers.delete(id);
+      return subscriber.fail(errorFrom(result.error));
+    }
+    subscriber.isAccepted = true;
+    subscriber.receive(result);
+  }
+
+  /**
+   * The report says nothing about a watch whose request is still on its way.
+   * @param {Result} report
+   */
+  #deliverToAll(report) {
+    for (const { isAccepted, receive } of this.#subscribers.values()) {
+      if (isAccepted) receive(report);
+    }
   }
 
   /**

@@ -51,6 +51,8 @@ export class Watch {
   #buffer = [];
   #bufferedBytes = 0;
   #received = new Wakeup();
+  /** Unlike `#received`, this ignores reports of progress. */
+  #buffered = new Wakeup();
   #isAccepted = false;
   #hasWarnedOfLimit = false;
   #accepted = new Wakeup();
@@ -89,6 +91,7 @@ export class Watch {
     for (const cleanup of this.#cleanups) cleanup();
     this.#accepted.wake();
     this.#received.wake();
+    this.#buffered.wake();
     this.#drained.wake();
   }
 
@@ -113,7 +116,7 @@ export class Watch {
     for (;;) {
       if (this.#buffer.length === 0) {
         this.#ended.signal.throwIfAborted();
-        await this.#received.wait();
+        await this.#buffered.wait();
       }
       // Taking from the end is cheap, and frees each change as soon as it has been read.
       const batch = this.#buffer.splice(0).reverse();
@@ -198,6 +201,7 @@ export class Watch {
     if (event) this.#advance(revision, event.events);
     else this.nextRevision ||= revision + 1;
     this.#received.wake();
+    if (this.#buffer.length > 0) this.#buffered.wake();
   }
 
   /**
@@ -206,7 +210,7 @@ export class Watch {
    */
   #advance(revision, events) {
     this.#route.succeeded();
-    this.#failures.clear();
+    if (this.#failures.size > 0) this.#failures.clear();
     this.#hasWarnedOfLimit = false;
     if (revision + 1 >= this.nextRevision) this.confirmedAt = performance.now();
     if (revision < this.nextRevision) return;

@@ -55,7 +55,7 @@ test("a retry sends the same bytes, and only within a session", async (t) => {
   const received = [];
   const address = await mockNode(t, ({ append }) => {
     if (!append) return undefined;
-    received.push(append.value.toString());
+    received.push(Buffer.from(append.value).toString());
     bytes.fill("z");
     return received.length % 2 ? { error: { code: "timeout", message: "slow" } } : undefined;
   });

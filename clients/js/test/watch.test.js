@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Compacted, Txn } from "../src/index.js";
-import { collect, eventually, setUp, together, watchCount } from "./support.js";
+import { encode } from "../src/encode.js";
+import { SortedEntries, idOf } from "../src/sorted-entries.js";
+import { collect, eventually, scripted, setUp, together, watchCount } from "./support.js";
 
 const SMALL_PAGES = "[limits]\nrange_page_entries = 2";
 const MEGABYTE = new Uint8Array(1_000_000);
@@ -133,4 +135,57 @@ test("a cluster without history refuses a watch by name", async (t) => {
   const { db } = await setUp(t, { config: "history_bytes = 0" });
   const signal = AbortSignal.timeout(20_000);
   await assert.rejects(db.watch({ key: "a", signal }).next(), /history_bytes/);
+});
+
+test("sorted entries agree with a map that is sorted each time", () => {
+  let seed = 1;
+  const below = (limit) => (seed = (seed * 48_271) % 2_147_483_647) % limit;
+  const sorted = new SortedEntries();
+  const model = new Map();
+  for (let step = 0; step < 5000; step += 1) {
+    const entry = { key: Uint8Array.of(below(8) * 36, below(8)).subarray(0, 1 + below(2)), step };
+    const kind = below(4) < (step % 1000 < 500 ? 3 : 1) ? "put" : "delete";
+    sorted.apply({ kind, entry });
+    if (kind === "put") model.set(idOf(entry), entry);
+    else model.delete(idOf(entry));
+    assert.equal(sorted.size, model.size);
+    assert.equal(sorted.get(idOf(entry)), kind === "put" ? entry : null);
+    if (below(20) > 0) continue;
+    const expected = [...model.values()].sort((a, b) => Buffer.compare(a.key, b.key));
+    assert.deepEqual(sorted.toArray(), expected);
+  }
+  assert.equal(idOf({ key: new Uint8Array(300_000) }).length, 300_000);
+});
+
+test("a shared report advances each watch that the node has accepted, and no other", async (t) => {
+  const { db, nth } = await scripted(t, ({ name }) => name === "watch");
+  const watches = ["a", "b", "c"].map((key) => db.watch({ key, fromRevision: 2 }));
+  const requests = await together(3, (index) => nth("watch", index + 1));
+  assert.ok(requests.every(({ args }) => args.shared_progress));
+  for (const request of requests.slice(0, 2)) request.ok({ revision: 1 });
+  await Promise.all([watches[0].started, watches[1].started]);
+  const [{ id, socket }] = requests;
+  socket.send(encode([id, { event: { revision: 9, events: [], all: true } }]));
+  socket.close();
+  const resumed = await together(3, async (index) => (await nth("watch", index + 4)).args);
+  const starts = resumed.map((args) => `${Buffer.from(args.key)} from ${args.from_revision}`);
+  assert.deepEqual(starts.sort(), ["a from 10", "b from 10", "c from 2"]);
+});
+
+test("a node that cannot share reports is asked for one on each watch", async (t) => {
+  const { db, all } = await scripted(t, ({ args, refuse }) => {
+    return args.shared_progress && !refuse("unsupported");
+  });
+  for (const key of ["a", "b"]) await db.watch({ key, fromRevision: 2 }).started;
+  const asked = all("watch").map(({ args }) => args.shared_progress);
+  assert.deepEqual(asked, [true, undefined, undefined]);
+});
+
+test("calls share the timer that checks their connection", async (t) => {
+  const { db } = await scripted(t, () => false);
+  const { mock } = t.mock.method(globalThis, "setTimeout");
+  const startedAt = performance.now();
+  for (let count = 0; count < 200; count += 1) await db.status();
+  const checks = mock.calls.filter((call) => call.arguments[1] === 100);
+  assert.ok(checks.length <= 2 + (performance.now() - startedAt) / 90, `${checks.length} timers`);
 });
