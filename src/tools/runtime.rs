@@ -2,13 +2,7 @@
 
 use std::pin::{Pin, pin};
 
-use futures_util::future::LocalBoxFuture;
-
 use crate::Error;
-
-/// What a tool returns in place of being an `async fn`. The body of such a function is compiled in
-/// the crate that awaits it, and `cargo install` does not optimize the command line.
-pub type Work<'a, T> = LocalBoxFuture<'a, Result<T, Error>>;
 
 /// Runs a future to completion on a new single-threaded runtime.
 ///

@@ -33,7 +33,7 @@ pub async fn migrate(common: &Common, args: &MigrateArgs) -> Result<(), Failed> 
     };
     let migration = Migration::new(common, source, connect::copy_target(common)?, &print);
     if args.finish {
-        return Ok(migration.finish(!args.no_freeze, Box::pin(signals::stop_or_hangup())).await?);
+        return Ok(migration.finish(!args.no_freeze, signals::stop_or_hangup()).await?);
     }
     Ok(migration.copy(connect::copy_target(common)?).await?)
 }

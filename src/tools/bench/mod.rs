@@ -33,7 +33,6 @@ use ureq::RequestBuilder;
 use ureq::typestate::WithoutBody;
 
 use crate::Error;
-use crate::runtime::Work;
 use load::Load;
 use measurements::Measurements;
 use node_usage::{NodeUsage, Nodes, Readings};
@@ -86,17 +85,7 @@ pub struct Results {
 ///
 /// # Errors
 /// If no client can connect, a size exceeds the cluster's limit, or a key belongs to a user.
-pub fn run<'a>(
-    target: &'a Target,
-    settings: &'a Settings,
-    machine: HardwareTimings,
-    earlier: Option<&'a Earlier>,
-    new_bar: &'a NewBar<'a>,
-) -> Work<'a, Results> {
-    Box::pin(fill_and_measure(target, settings, machine, earlier, new_bar))
-}
-
-async fn fill_and_measure(
+pub async fn run(
     target: &Target,
     settings: &Settings,
     machine: HardwareTimings,

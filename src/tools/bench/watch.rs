@@ -17,7 +17,6 @@ use super::options::Options;
 use super::overwrite_check::check_range;
 use super::report::times;
 use super::{Results, Target};
-use crate::runtime::Work;
 use crate::{Cause, Error};
 
 /// The prefix of the keys that are written and watched.
@@ -67,11 +66,7 @@ impl<'a> Settings<'a> {
 ///
 /// # Errors
 /// When the watches do not begin, or the writer fails.
-pub fn run<'a>(target: &'a Target, settings: Settings<'a>) -> Work<'a, Results> {
-    Box::pin(measure_events(target, settings))
-}
-
-async fn measure_events(target: &Target, settings: Settings<'_>) -> Result<Results, Error> {
+pub async fn run(target: &Target, settings: Settings<'_>) -> Result<Results, Error> {
     let Settings { options, rate } = settings;
     let watchers = options.watchers;
 

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
 use quorate_backup::etcd_snapshot::Snapshot;
 use quorate_state::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
 use quorate_state::kv::users::Users;
@@ -13,7 +12,6 @@ use super::compare_members::Members;
 use super::freeze::and;
 use super::{Halt, Migration, unreadable};
 use crate::etcd_limits::check_users;
-use crate::runtime::Work;
 use crate::{Cause, Error};
 
 /// With `--no-freeze`, etcd's revision must stay the same for this long before the comparison
@@ -36,18 +34,10 @@ impl Migration<'_> {
     ///
     /// # Errors
     /// If etcd still receives writes or differs from the copy, or `interrupted` completes first.
-    pub fn finish<'a>(
-        &'a self,
-        freezes: bool,
-        interrupted: LocalBoxFuture<'a, ()>,
-    ) -> Work<'a, ()> {
-        Box::pin(self.open_unless_interrupted(freezes, interrupted))
-    }
-
-    async fn open_unless_interrupted(
+    pub async fn finish(
         &self,
         freezes: bool,
-        interrupted: LocalBoxFuture<'_, ()>,
+        interrupted: impl Future<Output = ()>,
     ) -> Result<(), Error> {
         let opened = tokio::select! {
             biased;

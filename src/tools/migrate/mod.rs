@@ -12,7 +12,6 @@ use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{CopyState, Stage};
 
 use crate::grpc::GrpcClient;
-use crate::runtime::Work;
 use crate::{Cause, Error, Frontend};
 use source::EtcdSource;
 
@@ -105,11 +104,7 @@ impl<'a> Migration<'a> {
     ///
     /// # Errors
     /// If either side refuses, the data does not fit, or the target is more open than etcd.
-    pub fn copy(&self, monitor: Target) -> Work<'_, ()> {
-        Box::pin(self.copy_until_finished(monitor))
-    }
-
-    async fn copy_until_finished(&self, monitor: Target) -> Result<(), Error> {
+    pub async fn copy(&self, monitor: Target) -> Result<(), Error> {
         self.source.revision().await?;
         let (report, copy) = self.report().await?;
         self.source.voters().await?;
