@@ -12,6 +12,8 @@ use crate::cli::shared::records::{Each, Found, Record};
 /// The most bytes of records that are read but not yet acknowledged. A single larger record is
 /// allowed when the buffer is otherwise empty.
 const MOST_BYTES: usize = 8 << 20;
+/// How much must be free before a reader that waits is woken, so that it is not woken for each record.
+const REFILL_BYTES: usize = MOST_BYTES / 4;
 /// The size counted for each record in addition to its key and value.
 const OVERHEAD_BYTES: usize = 256;
 
@@ -60,10 +62,11 @@ pub(super) fn read(
 
 /// Reserves buffer space, blocking until enough is free.
 fn take(room: &Arc<Semaphore>, runtime: &Handle, bytes: usize) -> OwnedSemaphorePermit {
-    let bytes = u32::try_from(bytes).expect("bounded by the buffer limit");
-    let at_once = Arc::clone(room).try_acquire_many_owned(bytes);
-    at_once.unwrap_or_else(|_| {
-        let later = runtime.block_on(Arc::clone(room).acquire_many_owned(bytes));
-        later.expect("it is never closed")
-    })
+    let permits = |bytes: usize| u32::try_from(bytes).expect("bounded by the buffer limit");
+    loop {
+        if let Ok(taken) = Arc::clone(room).try_acquire_many_owned(permits(bytes)) {
+            return taken;
+        }
+        drop(runtime.block_on(room.acquire_many(permits(bytes.max(REFILL_BYTES)))));
+    }
 }

@@ -75,7 +75,9 @@ pub(super) fn record(object: &Object, format: JsonFormat) -> Result<Record, Stri
     };
     // Other unknown fields of etcd and Consul are ignored, but this key would last for ever.
     let is_misnamed = |name: &&String| {
-        let is_time = ["ttl", "expire"].iter().any(|start| name.to_lowercase().starts_with(start));
+        let begins =
+            |start: &str| name.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start));
+        let is_time = begins("ttl") || begins("expire");
         is_time && !Expiry::FIELDS.contains(&name.as_str())
     };
     if let Some(name) = object.keys().find(is_misnamed) {
@@ -110,6 +112,9 @@ fn has_any(object: &Object, names: &[&str]) -> bool {
 
 /// Decodes base64. Like Consul, it skips the line ends that the `base64` command writes.
 pub(super) fn base64(text: &[u8]) -> Result<Vec<u8>, base64::DecodeError> {
+    if !text.contains(&b'\n') && !text.contains(&b'\r') {
+        return STANDARD.decode(text);
+    }
     let joined: Vec<u8> = text.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
     STANDARD.decode(joined)
 }

@@ -73,9 +73,10 @@ impl FormatChoice {
     }
 
     /// Notes what a record looks like after it was read.
-    pub(super) fn note(&mut self, Record { key, value, .. }: &Record) {
+    pub(super) fn note(&mut self, Record { key, value, .. }: &Record, is_lines: bool) {
         self.values += u64::from(!value.is_empty());
-        if self.is_certain || self.named.is_some() {
+        // Lines are never Consul's, so one plain key ends all doubts about them.
+        if self.is_certain || self.named.is_some() || (is_lines && self.has_plain_key) {
             return;
         }
         self.has_plain_key |= !base64(key).is_ok_and(|key| key.iter().all(u8::is_ascii_graphic));

@@ -350,7 +350,7 @@ impl<'a> Records<'a> {
             json::check_for_error(object).and_then(|()| self.format.of(object, in_response));
         let record = format.and_then(|format| json::record(object, format));
         let record = record.map_err(|what| self.wrong(&what))?;
-        self.format.note(&record);
+        self.format.note(&record, self.form == Form::Lines);
         if json::has_flags(object) {
             self.remark(
                 "this key has Consul flags. Such flags are not imported: Quorate has no field for them",
