@@ -10,13 +10,14 @@ use std::io::{self, BufReader, BufWriter, Seek, Write};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use super::plan::Change;
 use super::selection::Wanted;
 use crate::{Cause, Error};
 
 const FORMAT: &str = "quorate rollback plan 1";
+const BUFFER_BYTES: usize = 128 << 10;
 
 /// The head of a plan, which says what the plan is for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,12 +38,13 @@ pub struct Head {
 pub(super) struct Writer<'a> {
     out: BufWriter<&'a File>,
     name: &'a str,
-    hash: Xxh3,
+    checksum: Checksum,
 }
 
 impl<'a> Writer<'a> {
     pub(super) fn new(file: &'a File, name: &'a str, head: &Head) -> Result<Self, Error> {
-        let mut writer = Self { out: BufWriter::new(file), name, hash: Xxh3::new() };
+        let out = BufWriter::with_capacity(BUFFER_BYTES, file);
+        let mut writer = Self { out, name, checksum: Checksum::default() };
         writer.write(&FORMAT)?;
         writer.write(head)?;
         Ok(writer)
@@ -54,14 +56,12 @@ impl<'a> Writer<'a> {
 
     pub(super) fn finish(mut self) -> Result<(), Error> {
         self.write(&None::<Change>)?;
-        self.write(&self.hash.digest())?;
+        self.write(&self.checksum.hash.digest())?;
         self.out.flush().map_err(|error| not_saved(self.name, &error))
     }
 
     fn write(&mut self, item: &impl Serialize) -> Result<(), Error> {
-        let bytes = encoded(item);
-        self.hash.update(&bytes);
-        self.out.write_all(&bytes).map_err(|error| not_saved(self.name, &error))
+        self.out.write_all(self.checksum.add(item)).map_err(|error| not_saved(self.name, &error))
     }
 }
 
@@ -77,15 +77,15 @@ pub(super) fn not_saved(name: &str, error: &io::Error) -> Error {
 pub struct Reader<'a> {
     input: BufReader<&'a File>,
     name: &'a str,
-    hash: Xxh3,
+    checksum: Checksum,
     has_ended: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(mut file: &'a File, name: &'a str) -> Result<(Head, Self), Error> {
         file.rewind().map_err(|error| Error::file(name, &error))?;
-        let mut reader =
-            Self { input: BufReader::new(file), name, hash: Xxh3::new(), has_ended: false };
+        let input = BufReader::with_capacity(BUFFER_BYTES, file);
+        let mut reader = Self { input, name, checksum: Checksum::default(), has_ended: false };
         if !reader.read::<String>().is_ok_and(|format| format == FORMAT) {
             return Err(Error::usage(format!("{name} is not the plan of a rollback")));
         }
@@ -103,13 +103,13 @@ impl<'a> Reader<'a> {
 
     fn read<T: Serialize + DeserializeOwned>(&mut self) -> Result<T, Error> {
         let item = rmp_serde::from_read(&mut self.input).map_err(|_| self.damaged())?;
-        self.hash.update(&encoded(&item));
+        self.checksum.add(&item);
         Ok(item)
     }
 
     fn next_change(&mut self) -> Result<Option<Change>, Error> {
         let change: Option<Change> = self.read()?;
-        let hash = self.hash.digest();
+        let hash = self.checksum.hash.digest();
         if change.is_none() && self.read::<u64>()? != hash {
             return Err(self.damaged());
         }
@@ -131,8 +131,21 @@ impl Iterator for Reader<'_> {
     }
 }
 
-fn encoded(item: &impl Serialize) -> Vec<u8> {
-    rmp_serde::to_vec(item).expect("writes into memory cannot fail")
+/// The hash of the items so far.
+#[derive(Default)]
+struct Checksum {
+    hash: Xxh3Default,
+    encoded: Vec<u8>,
+}
+
+impl Checksum {
+    /// Adds an item, and returns its bytes.
+    fn add(&mut self, item: &impl Serialize) -> &[u8] {
+        self.encoded.clear();
+        rmp_serde::encode::write(&mut self.encoded, item).expect("writes into memory cannot fail");
+        self.hash.update(&self.encoded);
+        &self.encoded
+    }
 }
 
 #[cfg(test)]

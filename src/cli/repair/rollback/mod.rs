@@ -101,8 +101,10 @@ impl RollbackCommand<'_> {
         summary.print(|_| !common.json())?;
         match self.rollback.count_transactions(plan, name)? {
             0 => {
-                let plan = self.rollback.read(plan, name)?;
-                return report::result(common, plan, &Written::default(), None).map(|()| false);
+                let nothing = Written::default();
+                let changes = self.rollback.read(plan, name)?.1;
+                let summary = PlanReport::for_result(common, changes, &nothing)?;
+                return report::result(common, (&head, &summary), &nothing, None).map(|()| false);
             }
             count @ 2.. if !common.json() => say(format_args!(
                 "this takes {count} transactions, so readers may see it half done. If it is \
@@ -132,14 +134,15 @@ impl RollbackCommand<'_> {
             message: format!("{}. The rollback is not complete: {again}", it.message),
             ..it
         })?;
-        let summary = PlanReport::of(self.rollback.read(plan, &name)?.1, &written, 0)?;
+        let changes = self.rollback.read(plan, &name)?.1;
+        let summary = PlanReport::for_result(self.common, changes, &written)?;
         let left = counted(summary.conflicts(&head));
         self.record(
             &head,
             &format!("has ended at revision {}, with {left} in conflict", written.revision),
         );
         let saved = self.rollback.folder.finish(path, written.revision);
-        report::result(self.common, self.rollback.read(plan, &name)?, &written, Some(&saved))
+        report::result(self.common, (&head, &summary), &written, Some(&saved))
     }
 
     /// Puts a step in the cluster's timeline. The rollback does not depend on that.

@@ -38,6 +38,15 @@ impl PlanReport {
         Ok(Self(groups))
     }
 
+    /// Keeps the names that [`result`] prints.
+    pub(super) fn for_result(
+        common: &Common,
+        plan: Reader<'_>,
+        written: &Written,
+    ) -> Result<Self, Failed> {
+        Self::of(plan, written, if common.json() { usize::MAX } else { 0 })
+    }
+
     pub(super) fn count(&self, is_counted: impl Fn(Action) -> bool) -> usize {
         self.0.iter().filter(|(action, _)| is_counted(**action)).map(|(_, (count, _))| count).sum()
     }
@@ -90,11 +99,10 @@ pub(super) fn dry_run(common: &Common, plan: Reader<'_>) -> Result<(), Failed> {
 /// Prints the result. It fails if there are [conflicts](PlanReport::conflicts).
 pub(super) fn result(
     common: &Common,
-    (head, plan): (Head, Reader<'_>),
+    (head, summary): (&Head, &PlanReport),
     written: &Written,
     saved: Option<&Path>,
 ) -> Result<(), Failed> {
-    let summary = PlanReport::of(plan, written, if common.json() { usize::MAX } else { 0 })?;
     let revision = Some(written.revision).filter(|revision| *revision != 0);
     if common.json() {
         let (keys, plan) = (summary.rows(), saved.map(Path::to_string_lossy));
@@ -112,7 +120,7 @@ pub(super) fn result(
             say(format_args!("to undo this: quorate rollback --undo {}", saved.display()));
         }
     }
-    match summary.conflicts(&head) {
+    match summary.conflicts(head) {
         0 => Ok(()),
         left => {
             let text = format!("left {} alone, for the reasons in the list", counted(left));
