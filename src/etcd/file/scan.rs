@@ -24,6 +24,10 @@ const CHANGE_BYTES: u64 = 160;
 pub struct Scan {
     /// The file's newest revision.
     pub revision: u64,
+    /// The length of the longest key in the file, at any revision.
+    pub longest_key: usize,
+    /// The length of the longest value in the file, at any revision.
+    pub longest_value: usize,
     keys: BTreeMap<Box<[u8]>, FileRange>,
     /// The newest changes that fit in the history. They are complete after `history_after`.
     recent: VecDeque<Change>,
@@ -81,6 +85,8 @@ impl<R: ReadAt> EtcdFile<R> {
             progress(read);
             let version = decode(&row)?;
             scan.revision = scan.revision.max(version.mod_revision);
+            scan.longest_key = scan.longest_key.max(version.key.len());
+            scan.longest_value = scan.longest_value.max(version.value.len());
             if version.key.is_empty() || version.mod_revision > revision {
                 continue;
             }

@@ -30,9 +30,13 @@ impl Migration<'_> {
             return Err(lacks_tokens(&limits).into());
         }
         let newest = outline.summary().revision;
+        let has_too_long = snapshot.scan.longest_key as u64 > limits.key_bytes
+            || snapshot.scan.longest_value as u64 > limits.value_bytes;
         let file = snapshot.into_file();
-        let revision = file.compacted.saturating_sub(1).max(limits.revision).max(earliest);
-        let revision = revision.max(last_too_long(&file, &limits, revision)?);
+        let mut revision = file.compacted.saturating_sub(1).max(limits.revision).max(earliest);
+        if has_too_long {
+            revision = revision.max(last_too_long(&file, &limits, revision)?);
+        }
         if revision > newest {
             return Err(super::ahead_of_source(revision, newest).into());
         }
