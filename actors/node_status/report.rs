@@ -68,7 +68,7 @@ impl NodeStatus {
     /// The head of this node's backup of a state, which is from `store` but may be nameless.
     pub fn backup_head(&self, state: &StateMachine, store: StoreId) -> Head {
         let archives = self.findings.get().archives.listed();
-        let head = Head::of(state, self.cluster(), self.cluster_id(), self.version());
+        let head = state.backup_head(self.cluster(), self.cluster_id(), self.version());
         Head { archives, store, ..head }
     }
 

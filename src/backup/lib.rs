@@ -2,7 +2,7 @@
 //!
 //! | to find | look in |
 //! |---|---|
-//! | the format of a backup | `src/state/kv/snapshot/backup.rs`, since nodes and clients need it too |
+//! | the format of a backup | `src/protocol/backup.rs`, since clients need it too; its records in `src/state/kv/snapshot/backup.rs` |
 //! | the format of an archive, and its storage in a directory or S3 | [`archive`] |
 //! | the format of etcd's snapshots | `src/etcd/file/`, which [`etcd_snapshot`] uses |
 //! | reading any of the three | [`verified_source`] |

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 
-use quorate_client::download::{self, NotCopied, exact_reader};
+use quorate_client::download::{NotCopied, copy_while, exact_reader};
 use quorate_protocol::types::Membership;
 use quorate_state::kv::backup::{Head, Reader};
 use quorate_state::kv::{Access, Outline, Record, StateMachine};
@@ -233,9 +233,13 @@ pub fn copy_verified(
     from: impl Read,
     to: impl Write,
 ) -> Result<(Head, Outline), NotCopied> {
-    let mut shown = None;
-    download::copy_verified(from, to, |done, records| {
-        shown.get_or_insert_with(|| observer.records(records)).set(done);
+    copy_while(from, to, |read| {
+        let reader = Reader::new(read)?;
+        let head = reader.head.clone();
+        let mut shown = None;
+        let show = |done| shown.get_or_insert_with(|| observer.records(head.records)).set(done);
+        let outline = reader.outline(show)?;
+        Ok((head, outline))
     })
 }
 

@@ -1,18 +1,18 @@
 //! Saves a cluster's state to a file that `quorate restore` reads.
 
 use std::fs::File;
-use std::io::{self, Seek};
+use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use futures_util::future::join_all;
+use quorate_protocol::backup::{Chunks, Head};
 use quorate_protocol::client::Learning;
 use quorate_protocol::wire::client::Hello;
-use quorate_state::kv::backup::{Head, Reader};
 use tokio::sync::oneshot;
 
 use crate::cluster_check::ClusterQuestion;
-use crate::download::{NotCopied, Request, copy_verified, exact_reader};
+use crate::download::{NotCopied, Request, copy_while, exact_reader};
 use crate::error::stopped;
 use crate::http::refusal::plain;
 use crate::http::{ask_in_turn, because};
@@ -56,7 +56,8 @@ impl Client {
     /// If the connected node fails to send them, the other members are asked in turn. While a node
     /// asks for a retry, they are asked again until the client's deadline.
     ///
-    /// The backup is verified and synced before it replaces `file`, and only its owner may read it.
+    /// The backup's checksum is verified, and it is synced, before it replaces `file`. Only its owner
+    /// may read it.
     /// The old file is kept as `FILE.earlier-N` if it is of another store or a later revision, or
     /// if only it has keys. The client's deadline applies to each step, not to the whole download.
     /// Dropping the future does not cancel it.
@@ -145,12 +146,12 @@ fn keep_last_copy(path: &Path, new: &Head) -> io::Result<()> {
     if !path.metadata().is_ok_and(|file| file.len() > 0) {
         return Ok(());
     }
-    let old = Reader::new(exact_reader(File::open(path)?)).map_err(|what| {
+    let (old, _) = Chunks::open(exact_reader(File::open(path)?)).map_err(|what| {
         let text =
             format!("the file may be the last copy of something ({what}): choose another name");
         io::Error::new(io::ErrorKind::AlreadyExists, text)
     })?;
-    if let Err(why) = Label::of(new).succeeds(Label::of(&old.head)) {
+    if let Err(why) = Label::of(new).succeeds(Label::of(&old)) {
         let kept = set_aside(path)?;
         log::warn!("the earlier {} {why}, so it is kept as {}", path.display(), kept.display());
     }
@@ -202,14 +203,61 @@ impl Saving {
     fn ask(&self, address: &str, file: &mut File) -> io::Result<Result<Head, ureq::Error>> {
         file.set_len(0)?;
         file.rewind()?;
-        let copy = |body| copy_verified(body, &mut *file, |_, _| ());
+        let copy = |body| copy_whole(body, &mut *file);
         let why = match self.request.send(address).map(copy) {
-            Ok(Ok((head, _))) if head.cluster == self.cluster => return Ok(Ok(head)),
-            Ok(Ok((head, _))) => format!("it belongs to cluster \"{}\"", head.cluster),
+            Ok(Ok(head)) if head.cluster == self.cluster => return Ok(Ok(head)),
+            Ok(Ok(head)) => format!("it belongs to cluster \"{}\"", head.cluster),
             Ok(Err(NotCopied::File(error))) => return Err(error),
             Ok(Err(NotCopied::Damaged(what))) => format!("the backup did not arrive whole: {what}"),
             Err(error) => return Ok(Err(error)),
         };
         Ok(Err(because(why)))
+    }
+}
+
+/// Copies a backup and verifies its checksum. The node has checked the state against its hash.
+fn copy_whole(from: impl Read, to: impl Write) -> Result<Head, NotCopied> {
+    copy_while(from, to, |read| {
+        let (head, chunks) = Chunks::open(read)?;
+        chunks.verify().map(|()| head)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::assert_matches;
+
+    use quorate_protocol::backup::{FORMAT, Framer};
+    use quorate_protocol::types::{ClusterId, Position, StoreId};
+
+    use super::*;
+
+    #[test]
+    fn a_download_that_is_cut_or_changed_anywhere_is_refused() {
+        let head = Head {
+            format: FORMAT,
+            cluster: "test".to_owned(),
+            cluster_id: ClusterId(1),
+            version: "0".to_owned(),
+            position: Position::default(),
+            revision: 3,
+            keys: 2,
+            records: 2,
+            hash: 7,
+            archives: Vec::new(),
+            store: StoreId(5),
+        };
+        let mut framer = Framer::default();
+        let file =
+            [framer.head(&head), framer.chunk(b"one"), framer.chunk(b"two"), framer.end()].concat();
+        let mut copy = Vec::new();
+        assert_eq!(copy_whole(&file[..], &mut copy).expect("it is whole"), head);
+        assert_eq!(copy, file);
+        for at in 0..file.len() {
+            assert_matches!(copy_whole(&file[..at], io::sink()), Err(NotCopied::Damaged(_)));
+            let mut changed = file.clone();
+            changed[at] ^= 1;
+            assert_matches!(copy_whole(&changed[..], io::sink()), Err(NotCopied::Damaged(_)));
+        }
     }
 }

@@ -10,8 +10,6 @@ use std::time::Duration;
 use quorate_net::https;
 use quorate_net::tls::{self, Security};
 use quorate_protocol::wire::client::Consistency;
-use quorate_state::kv::Outline;
-use quorate_state::kv::backup::{Head, Reader};
 use ureq::Body;
 use ureq::config::{AutoHeaderValue, Config};
 use ureq::http::Response;
@@ -106,27 +104,21 @@ impl Request {
     }
 }
 
-/// Verifies a backup while it copies it, one chunk at a time. Calls `progress` with the number of
-/// records so far, and of all records.
+/// Copies the bytes of a backup while `verify` reads them.
 ///
 /// # Errors
-/// If the backup is damaged, or cannot be written.
-pub fn copy_verified(
+/// If `verify` fails, or the copy cannot be written.
+pub fn copy_while<T>(
     from: impl Read,
     mut to: impl Write,
-    mut progress: impl FnMut(u64, u64),
-) -> Result<(Head, Outline), NotCopied> {
+    verify: impl FnOnce(&mut dyn FnMut(&mut [u8]) -> Result<(), String>) -> Result<T, String>,
+) -> Result<T, NotCopied> {
     let mut read = exact_reader(from);
     let mut written = Ok(());
-    let copy = |buffer: &mut [u8]| {
+    let verified = verify(&mut |buffer: &mut [u8]| {
         read(buffer)?;
         written = to.write_all(buffer);
         written.as_ref().copied().map_err(ToString::to_string)
-    };
-    let verified = Reader::new(copy).and_then(|reader| {
-        let head = reader.head.clone();
-        let outline = reader.outline(|done| progress(done, head.records))?;
-        Ok((head, outline))
     });
     written?;
     verified.map_err(NotCopied::Damaged)

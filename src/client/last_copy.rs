@@ -6,8 +6,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_protocol::backup::Head;
 use quorate_protocol::types::{ClusterId, StoreId};
-use quorate_state::kv::backup::Head;
 
 /// What two backups are compared by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,12 @@
 //! * [`types`]: ids, log entries, time and the membership.
 //! * [`wire`]: the MessagePack protocol between clients and nodes.
 //! * [`client`]: a client's session: ids, retries, failover.
+//! * [`backup`]: the framing of a backup file.
 //! * [`store`]: what a node needs from its disk.
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
+pub mod backup;
 pub mod client;
 pub mod hex;
 pub mod membership;

@@ -1,5 +1,6 @@
 //! Reads and escapes text that comes from users.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use jiff::{Span, SpanRelativeTo};
@@ -8,7 +9,16 @@ use quorate_actors::runtime::logging::is_unprintable;
 /// Escapes a name, a key or a value for a terminal: printable text is kept, and other bytes become `\xNN`.
 #[must_use]
 pub fn escape(bytes: &[u8]) -> String {
-    let mut out = String::new();
+    escaped(bytes).into_owned()
+}
+
+/// Like [`escape`], but does not copy plain ASCII.
+#[must_use]
+pub fn escaped(bytes: &[u8]) -> Cow<'_, str> {
+    if bytes.iter().all(|byte| matches!(byte, b' '..=b'~') && *byte != b'\\') {
+        return str::from_utf8(bytes).unwrap_or_default().into();
+    }
+    let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
             match character {
@@ -28,7 +38,7 @@ pub fn escape(bytes: &[u8]) -> String {
             let _ = write!(out, "\\x{byte:02x}");
         }
     }
-    out
+    out.into()
 }
 
 /// Makes finished output safe for a terminal, whatever a server or a file has put into it. Lines,

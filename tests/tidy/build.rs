@@ -52,6 +52,13 @@ fn the_binary_and_the_tests_share_one_build_of_each_crate() {
     assert!(twice.is_empty(), "the tests turn on more features of {twice:#?}");
 }
 
+#[test]
+fn a_program_that_uses_only_the_client_compiles_no_part_of_a_node() {
+    let all = crates(&["--package", "quorate-client", "--edges", "normal,build"]);
+    let names = all.iter().filter_map(|line| line.split(' ').next()?.strip_prefix("quorate-"));
+    assert_eq!(BTreeSet::from_iter(names), ["client", "net", "protocol", "sync"].into());
+}
+
 /// With `test = false` for its library, `cargo test -p CRATE` would run nothing, and succeed.
 #[test]
 fn each_crates_tests_run_by_its_name_and_by_the_plain_command() {

@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `archive.json` | `manifest.rs` |
 //! | the names of all other files | `file_names.rs` |
-//! | a `.base` | `src/state/kv/snapshot/backup.rs` |
+//! | a `.base` | `src/protocol/backup.rs` |
 //! | a `.log` | `src/core/log_feed.rs` |
 //! | the ending `.age` | [`crate::encryption`] |
 

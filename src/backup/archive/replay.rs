@@ -71,7 +71,7 @@ fn read_from(
         span.end
     ));
     let state = state.nameless();
-    let head = Head::of(&state, &base.cluster, base.cluster_id, &base.version);
+    let head = state.backup_head(&base.cluster, base.cluster_id, &base.version);
     Ok((Head { archives: with_own(base.archives, reader), ..head }, state))
 }
 

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use comfy_table::Table;
-use comfy_table::presets::NOTHING;
 use quorate_client::{Addresses, Client, Error, Failure, Leader, Replacement, Safety};
 use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
@@ -30,6 +28,7 @@ use crate::cli::shared::connect::short_lived;
 use crate::cli::shared::output::{Failed, exit, print_line, without_all_clear};
 use crate::cli::shared::start_hint::join_command;
 use crate::cli::shared::stderr::say;
+use crate::cli::shared::table::Table;
 
 /// Runs `quorate members`.
 ///
@@ -73,13 +72,12 @@ fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(),
     if common.json() {
         return print_line(json!({ "health": health, "members": members }));
     }
-    let mut table = Table::new();
-    table.load_style(NOTHING).set_header(["NODE", "ROLE", "CLIENT", "PEER"]);
+    let mut table = Table::new(["NODE", "ROLE", "CLIENT", "PEER"]);
     for member in members {
         let id = format!("n{}", member.id);
         table.add_row([id, member.role.clone(), member.client.clone(), member.peer.clone()]);
     }
-    print_line(table)?;
+    table.lines().try_for_each(|line| print_line(format_args!(" {line} ")))?;
     let voters = count_voters(members);
     print_line(format_args!("{voters} voters: {}", tolerance(voters, health)))?;
     // On standard error, because scripts count the rows and read the last line.

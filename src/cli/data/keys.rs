@@ -95,7 +95,7 @@ pub async fn put(common: &Common, args: &PutArgs) -> Result<(), Failed> {
         Success::Put { revision, index, previous } => {
             let mut value = json!({"revision": revision, "index": index});
             if let (Some(previous), Some(map)) = (&previous, value.as_object_mut()) {
-                let previous = previous.as_ref().map(|entry| Value::from(entry_json(entry)));
+                let previous = previous.as_ref().map(entry_json);
                 map.insert("previous".into(), previous.unwrap_or(Value::Null));
             }
             session.report("OK", revision, value)?;
@@ -145,9 +145,9 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
 
 fn print_entry(common: &Common, entry: &KeyValue, revision: u64, meta: bool) -> Result<(), Failed> {
     if common.json() {
-        let mut map = entry_json(entry);
-        map.insert("revision".into(), revision.into());
-        return print_line(Value::from(map));
+        let mut object = entry_json(entry);
+        object["revision"] = revision.into();
+        return print_line(object);
     }
     if meta {
         let KeyValue { create_revision, mod_revision, version, .. } = entry;
@@ -243,7 +243,7 @@ pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
         (value, _) => session.client.compare_and_swap(key.clone(), expect, value).await?,
     };
     if common.json() || swapped {
-        let entry = entry.as_ref().map_or(Value::Null, |entry| entry_json(entry).into());
+        let entry = entry.as_ref().map_or(Value::Null, entry_json);
         let value =
             json!({"swapped": swapped, "revision": revision, "index": index, "entry": entry});
         session.report("OK", revision, value)?;

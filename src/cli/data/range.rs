@@ -4,14 +4,14 @@ use std::io::{IsTerminal, Write};
 
 use bytes::Bytes;
 use quorate_client::{Client, Consistency, ErrorCode, KeyRange, KeyValue, Range};
-use quorate_tools::text::escape;
+use quorate_tools::text::{escape, escaped};
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, Format, Freshness, ListArgs, RangeArgs};
 use crate::cli::data::{level, pattern_hints};
 use crate::cli::shared::connect::{key, short_lived};
 use crate::cli::shared::output::{
-    Failed, entry_json, exit, hint, is_read, print_line, print_part, print_table, unread_is_fine,
+    EntryJson, Failed, exit, hint, is_read, print_line, print_part, print_table, unread_is_fine,
 };
 
 /// Runs `quorate ls`.
@@ -142,11 +142,11 @@ pub(super) fn require_clear(entries: &[KeyValue], keys_only: bool) -> Result<(),
 fn why_unclear(entry: &KeyValue, keys_only: bool) -> Option<&'static str> {
     let key = &entry.key[..];
     // Shells and xargs drop a zero byte, or end the word there.
-    if key.iter().any(|byte| b"\n\r\t\0".contains(byte)) {
+    if key.iter().any(|byte| matches!(byte, b'\n' | b'\r' | b'\t' | 0)) {
         return Some("has a line end, a tab or a zero byte");
     }
     let value = (!keys_only).then_some(&entry.value)?;
-    if value.iter().any(|byte| b"\n\r".contains(byte)) {
+    if value.contains(&b'\n') || value.contains(&b'\r') {
         return Some("has a line end in its value");
     }
     // `import` takes such a start for the sign of another format.
@@ -161,26 +161,34 @@ fn why_unclear(entry: &KeyValue, keys_only: bool) -> Option<&'static str> {
 
 /// Prints one page of entries as elements of an open JSON array.
 fn print_elements(args: &RangeArgs, entries: &[KeyValue], are_first: bool) -> Result<(), Failed> {
-    let mut text = String::new();
-    for (at, entry) in entries.iter().enumerate() {
-        text.push_str(if are_first && at == 0 { "" } else { "," });
-        text.push_str(&entry_value(entry, args.keys).to_string());
+    let start = if are_first || entries.is_empty() { "" } else { "," };
+    print_part(start)?;
+    print_part(&joined_json(entries, args.keys, b','))
+}
+
+/// The entries as JSON objects, with `separator` between them.
+fn joined_json(entries: &[KeyValue], keys_only: bool, separator: u8) -> String {
+    let mut text = Vec::new();
+    for entry in entries {
+        let written = serde_json::to_writer(&mut text, &EntryJson::of(entry, keys_only));
+        written.expect("writes into memory cannot fail");
+        text.push(separator);
     }
-    print_part(&text)
+    text.pop();
+    String::from_utf8(text).expect("JSON is UTF-8")
 }
 
 /// An entry as JSON, without its value if `keys_only` is set.
 pub(super) fn entry_value(entry: &KeyValue, keys_only: bool) -> Value {
-    let mut map = entry_json(entry);
-    if keys_only {
-        map.remove("value");
-    }
-    map.into()
+    json!(EntryJson::of(entry, keys_only))
 }
 
 fn print_entries(common: &Common, args: &RangeArgs, entries: &[KeyValue]) -> Result<(), Failed> {
+    if entries.is_empty() {
+        return Ok(());
+    }
     if common.json() {
-        return entries.iter().try_for_each(|entry| print_line(entry_value(entry, args.keys)));
+        return print_line(joined_json(entries, args.keys, b'\n'));
     }
     if common.output == Format::Table {
         let rows: Vec<Value> = entries.iter().map(|entry| entry_value(entry, args.keys)).collect();
@@ -201,11 +209,14 @@ pub fn print_lines(entries: &[KeyValue], keys_only: bool, raw: bool) -> Result<(
     for entry in entries {
         // `txn` cannot refuse an unclear line as `range` does, because its writes have happened.
         let plain = raw || !is_terminal && why_unclear(entry, keys_only).is_none();
-        let text = |bytes: &Bytes| if plain { bytes.clone() } else { escape(bytes).into() };
-        lines.extend_from_slice(&text(&entry.key));
+        let add = |lines: &mut Vec<u8>, bytes: &[u8]| match plain {
+            true => lines.extend_from_slice(bytes),
+            false => lines.extend_from_slice(escaped(bytes).as_bytes()),
+        };
+        add(&mut lines, &entry.key);
         if !keys_only {
             lines.push(b'\t');
-            lines.extend_from_slice(&text(&entry.value));
+            add(&mut lines, &entry.value);
         }
         lines.push(b'\n');
     }
@@ -215,6 +226,23 @@ pub fn print_lines(entries: &[KeyValue], keys_only: bool, raw: bool) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_writes_an_entry_as_a_single_read_does() {
+        let entry = |key: &'static [u8], value: &'static [u8], lease| KeyValue {
+            key: key.into(),
+            value: value.into(),
+            create_revision: 1,
+            mod_revision: 2,
+            version: 3,
+            lease,
+        };
+        let entries = [entry(b"a\"", b"\xff", 0), entry(b"\xff", b"1\n", 7)];
+        for keys_only in [false, true] {
+            let single = entries.each_ref().map(|it| entry_value(it, keys_only).to_string());
+            assert_eq!(joined_json(&entries, keys_only, b','), single.join(","));
+        }
+    }
 
     #[test]
     fn a_line_is_unclear_if_a_reader_would_find_other_keys_in_it() {

@@ -1,7 +1,5 @@
 //! `du`: what counts towards the quota, largest first: keys by prefix, leases and sessions by owner.
 
-use comfy_table::presets::NOTHING;
-use comfy_table::{CellAlignment, Table};
 use indicatif::HumanBytes;
 use quorate_tools::text::escape;
 use serde_json::Value;
@@ -11,6 +9,7 @@ use crate::cli::shared::connect::http::{HttpNodes, decode, percent};
 use crate::cli::shared::connect::key;
 use crate::cli::shared::output::{Failed, print_line, warn_if_limited};
 use crate::cli::shared::report_pages::joined;
+use crate::cli::shared::table::Table;
 
 /// Runs `quorate du`.
 ///
@@ -32,8 +31,7 @@ pub fn du(common: &Common, args: &DuArgs) -> Result<(), Failed> {
     if common.json() {
         return print_line(answer);
     }
-    let mut table = Table::new();
-    table.load_style(NOTHING).set_header(["SIZE", "BYTES", "KEYS", "HISTORY", "PREFIX"]);
+    let mut table = Table::new(["SIZE", "BYTES", "KEYS", "HISTORY", "PREFIX"]);
     for row in rows {
         let prefix = decode(row["prefix_base64"].as_str().unwrap_or_default())?;
         let name = if prefix.is_empty() { "(no folder)".to_owned() } else { escape(&prefix) };
@@ -54,8 +52,8 @@ pub fn du(common: &Common, args: &DuArgs) -> Result<(), Failed> {
     });
     let total = format!("(total{})", omitted.concat());
     table.add_row(cells(&answer["total"], total));
-    table.column_iter_mut().take(4).for_each(|it| it.set_cell_alignment(CellAlignment::Right));
-    print_line(table.trim_fmt())
+    table.align_right(0..4);
+    print_line(table)
 }
 
 fn cells(row: &Value, name: String) -> [String; 5] {

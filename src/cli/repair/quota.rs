@@ -1,7 +1,5 @@
 //! `quota`: sets, lists and removes the quotas of prefixes.
 
-use comfy_table::presets::NOTHING;
-use comfy_table::{CellAlignment, Table};
 use indicatif::HumanBytes;
 use quorate_tools::text::escape;
 use serde_json::Value;
@@ -13,6 +11,7 @@ use crate::cli::shared::connect::key;
 use crate::cli::shared::output::{Failed, exit, print_line, warn_if_limited};
 use crate::cli::shared::report_pages::joined;
 use crate::cli::shared::stderr::say;
+use crate::cli::shared::table::Table;
 
 const PATH: &str = "/v1/quotas";
 
@@ -88,13 +87,12 @@ fn list(common: &Common, answer: &Value) -> Result<(), Failed> {
     if common.json() {
         return print_line(answer);
     }
-    let mut table = Table::new();
-    table.load_style(NOTHING).set_header(["SIZE", "QUOTA", "USED", "PREFIX"]);
+    let mut table = Table::new(["SIZE", "QUOTA", "USED", "PREFIX"]);
     for Row { prefix, size_bytes, quota_bytes } in rows(answer)? {
         let used = format!("{} %", size_bytes.saturating_mul(100) / quota_bytes.max(1));
         let [size, quota] = [size_bytes, quota_bytes].map(|bytes| HumanBytes(bytes).to_string());
         table.add_row([size, quota, used, escape(&prefix)]);
     }
-    table.column_iter_mut().take(3).for_each(|it| it.set_cell_alignment(CellAlignment::Right));
-    print_line(table.trim_fmt())
+    table.align_right(0..3);
+    print_line(table)
 }

@@ -18,6 +18,7 @@ pub(crate) mod signals;
 pub(crate) mod start_hint;
 pub mod stderr;
 pub mod suggestions;
+pub(crate) mod table;
 pub(crate) mod this_machine;
 pub mod tls_and_token;
 pub(crate) mod token_file;

@@ -1,20 +1,21 @@
 //! Output helpers, exit codes and the error type of all commands.
 
+use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
 use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use comfy_table::Table;
-use comfy_table::presets::NOTHING;
 use quorate_net::secrets::redact;
 use quorate_protocol::wire::client::{ErrorCode, KeyValue, Leader, Success};
-use quorate_tools::text::{escape, printable};
+use quorate_tools::text::{escape, escaped, printable};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format};
 use crate::cli::shared::stderr::say;
+use crate::cli::shared::table::Table;
 
 /// The exit codes of every command.
 pub mod exit {
@@ -429,24 +430,49 @@ pub fn is_read() -> bool {
 
 /// Inserts the bytes as `NAME` if they are valid UTF-8, and as `NAME_base64` otherwise.
 pub fn insert_bytes(map: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => map.insert(name.to_owned(), text.into()),
-        Err(_) => map.insert(format!("{name}_base64"), STANDARD.encode(bytes).into()),
-    };
+    let (text, base64) = text_or_base64(bytes);
+    map.extend(text.map(|text| (name.to_owned(), text.into())));
+    map.extend(base64.map(|text| (format!("{name}_base64"), text.into())));
 }
 
-/// An entry as JSON.
-#[must_use]
-pub fn entry_json(entry: &KeyValue) -> Map<String, Value> {
-    let mut map = Map::new();
-    insert_bytes(&mut map, "key", &entry.key);
-    insert_bytes(&mut map, "value", &entry.value);
-    map.insert("create_revision".into(), entry.create_revision.into());
-    map.insert("mod_revision".into(), entry.mod_revision.into());
-    map.insert("version".into(), entry.version.into());
-    let lease = if entry.lease == 0 { Value::Null } else { entry.lease.into() };
-    map.insert("lease".into(), lease);
-    map
+/// An entry as JSON. A list writes it directly, which is several times as fast as through a [`Value`].
+/// The fields are in alphabetical order, as a `Value` has them.
+#[derive(Serialize)]
+pub(crate) struct EntryJson<'a> {
+    create_revision: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    lease: Option<u64>,
+    mod_revision: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    version: u64,
+}
+
+impl<'a> EntryJson<'a> {
+    /// Leaves out the value if `keys_only` is set.
+    pub(crate) fn of(entry: &'a KeyValue, keys_only: bool) -> Self {
+        let (key, key_base64) = text_or_base64(&entry.key);
+        let (value, value_base64) =
+            if keys_only { (None, None) } else { text_or_base64(&entry.value) };
+        let KeyValue { create_revision, mod_revision, version, lease, .. } = *entry;
+        let lease = Some(lease).filter(|lease| *lease != 0);
+        Self { create_revision, key, key_base64, lease, mod_revision, value, value_base64, version }
+    }
+}
+
+fn text_or_base64(bytes: &[u8]) -> (Option<&str>, Option<String>) {
+    let text = str::from_utf8(bytes).ok();
+    (text, text.is_none().then(|| STANDARD.encode(bytes)))
+}
+
+/// An entry with its value, as JSON.
+pub(crate) fn entry_json(entry: &KeyValue) -> Value {
+    json!(EntryJson::of(entry, false))
 }
 
 /// The columns of a table that come first, in this order.
@@ -455,36 +481,39 @@ const FIRST_COLUMNS: [&str; 7] =
 
 /// `-o table`: prints a row for each object, under a heading; nothing for an empty list.
 pub(crate) fn print_table(rows: &[Value]) -> Result<(), Failed> {
-    let names = rows.iter().filter_map(Value::as_object).flat_map(|row| row.keys());
-    let mut columns: Vec<&str> = names.map(String::as_str).collect();
+    let mut columns: Vec<&str> = Vec::new();
+    for name in rows.iter().filter_map(Value::as_object).flat_map(Map::keys) {
+        if !columns.contains(&name.as_str()) {
+            columns.push(name);
+        }
+    }
     let rank = |name: &str| {
         FIRST_COLUMNS.iter().position(|first| *first == name).unwrap_or(FIRST_COLUMNS.len())
     };
     columns.sort_by_key(|name| (rank(name), *name));
-    columns.dedup();
     if columns.is_empty() {
         return Ok(());
     }
-    let mut table = Table::new();
-    table.load_style(NOTHING).set_header(columns.iter().map(|name| name.to_uppercase()));
+    let mut table = Table::new(columns.iter().map(|name| name.to_uppercase()));
     for row in rows {
         table.add_row(columns.iter().map(|name| cell(&row[*name])));
     }
-    print_line(table.trim_fmt())
+    print_line(table)
 }
 
-fn cell(value: &Value) -> String {
+fn cell(value: &Value) -> Cow<'_, str> {
     match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => escape(text.as_bytes()),
-        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(" "),
+        Value::Null => "-".into(),
+        Value::Number(number) => number.to_string().into(),
+        Value::String(text) => escaped(text.as_bytes()),
+        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(" ").into(),
         // A token's queue must not look like a prefix.
         Value::Object(fields)
             if fields.len() == 1 && fields.keys().all(|it| it.starts_with("prefix")) =>
         {
-            fields.values().map(cell).collect()
+            fields.values().map(cell).collect::<String>().into()
         }
-        other => escape(other.to_string().as_bytes()),
+        other => escape(other.to_string().as_bytes()).into(),
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_protocol::wire::deserialize;
 use quorate_state::kv::Access;
 use quorate_state::kv::backup::KnownArchive;
 use quorate_state::kv::users::Users;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use super::bolt::{Bolt, ReadAt};
 use super::schema::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, parse_revision};
@@ -100,7 +100,7 @@ fn verify(from: &impl ReadAt, mut progress: impl FnMut(u64)) -> Result<bool, Str
         DIGEST_BYTES => from.size() - DIGEST_BYTES,
         _ => return Err("it is cut short, or bytes were added to it".to_owned()),
     };
-    let mut digest = Sha256::new();
+    let mut digest = Context::new(&SHA256);
     let mut buffer = Vec::new();
     for offset in (0..end).step_by(READ_BYTES) {
         buffer.resize(usize::try_from(end - offset).unwrap_or(READ_BYTES).min(READ_BYTES), 0);
@@ -110,7 +110,11 @@ fn verify(from: &impl ReadAt, mut progress: impl FnMut(u64)) -> Result<bool, Str
     }
     let mut stored = [0; 32];
     from.read_at(&mut stored, end)?;
-    if digest.finalize()[..] == stored { Ok(true) } else { Err("its checksum is wrong".to_owned()) }
+    if digest.finish().as_ref() == stored {
+        Ok(true)
+    } else {
+        Err("its checksum is wrong".to_owned())
+    }
 }
 
 /// A compaction that was only scheduled has begun to drop revisions, so it counts too.

@@ -8,7 +8,6 @@ use std::cell::{Cell, RefCell};
 use bytes::Bytes;
 use quorate_protocol::types::{ClusterId, Entry, Payload, Term};
 use quorate_raft::Random;
-use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::Version;
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
@@ -53,7 +52,7 @@ fn random_state(random: &mut Random) -> StateMachine {
 }
 
 pub(super) fn file_of(state: &StateMachine) -> Vec<u8> {
-    let (size, pieces) = snapshot(state.clone(), Head::of(state, "test", ClusterId(1), "0"));
+    let (size, pieces) = snapshot(state.clone(), state.backup_head("test", ClusterId(1), "0"));
     let bytes = pieces.collect::<Vec<_>>().concat();
     assert_eq!(size, bytes.len() as u64);
     bytes

@@ -8,7 +8,7 @@ use prost::Message;
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::Version;
 use quorate_state::kv::{Access, Lost, StateMachine, Value, Versions};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use super::bolt::{self, Rows};
 use super::schema::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, entry_of, revision_key};
@@ -50,7 +50,7 @@ pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = B
     ];
     let (bytes, pieces) = bolt::write(buckets, OWN_TRANSACTION);
     let pieces = with_digest(pieces).take_while(move |_| !is_lost.load(Ordering::Relaxed));
-    (bytes + Sha256::output_size() as u64, pieces)
+    (bytes + SHA256.output_len() as u64, pieces)
 }
 
 /// The rows of the bucket `meta`. etcd 3.6 and later treat a file with `confState` and `term` as
@@ -126,10 +126,10 @@ impl Rows for Keys {
 }
 
 fn with_digest(mut pieces: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes> {
-    let mut digest = Some(Sha256::new());
+    let mut digest = Some(Context::new(&SHA256));
     std::iter::from_fn(move || {
         let Some(piece) = pieces.next() else {
-            return Some(digest.take()?.finalize().to_vec().into());
+            return Some(digest.take()?.finish().as_ref().to_vec().into());
         };
         digest.as_mut()?.update(&piece);
         Some(piece)

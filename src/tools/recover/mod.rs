@@ -57,7 +57,7 @@ pub fn recover(
     let store = state.store();
     let state = state.nameless();
     let entries = to.index.0 - from.0;
-    let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
+    let head = state.backup_head(data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
     let head = Head { archives: known_archives(dir), store, ..head };
     Ok(Recovered { state, head, entries, missing })
 }

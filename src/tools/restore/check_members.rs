@@ -182,7 +182,7 @@ mod tests {
         };
         let mut old = Membership::of(added.iter().zip(1..).map(member).collect());
         old.removed.push(NodeId(9));
-        let mut head = Head::of(&StateMachine::default(), "old", CLUSTER, "");
+        let mut head = StateMachine::default().backup_head("old", CLUSTER, "");
         head.position.index = Index(20);
         let evidence = MemberEvidence {
             config,
@@ -199,7 +199,7 @@ mod tests {
         let address = |host: u64| format!("127.0.0.{host}:2");
         let mut old = [1, 2, 3].map(|id| Member::voter(NodeId(id), address(id), address(id)));
         old[2].role = MemberRole::Standby;
-        let head = Head::of(&StateMachine::default(), "old", CLUSTER, "");
+        let head = StateMachine::default().backup_head("old", CLUSTER, "");
         let standbys = |name: &str, nodes: &[(u64, u64)]| {
             let mut text = format!("cluster.name = '{name}'\n");
             for (id, host) in nodes {

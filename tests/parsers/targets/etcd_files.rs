@@ -9,7 +9,6 @@ use quorate_etcd::file::log::{Log, OldStore};
 use quorate_etcd::file::{EtcdFile, Frozen, Scan, snapshot};
 use quorate_etcd::messages::TxnRequest;
 use quorate_protocol::types::ClusterId;
-use quorate_state::kv::backup::Head;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -180,7 +179,7 @@ fn read_log(mut input: &[u8]) -> Verdict {
 
 fn own_snapshot() -> Vec<u8> {
     let state = last_state();
-    let head = Head::of(&state, "test", ClusterId(1), "0");
+    let head = state.backup_head("test", ClusterId(1), "0");
     snapshot(state, head).1.flatten().collect()
 }
 

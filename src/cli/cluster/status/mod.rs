@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use comfy_table::presets::NOTHING;
-use comfy_table::{CellAlignment, Table};
 use quorate_core::health::{Advice, Health, Otherwise, Verdict, time_in_words};
 use quorate_protocol::client::Symptom;
 use quorate_protocol::types::NodeId;
@@ -19,6 +17,7 @@ use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_bytes, print_line};
+use crate::cli::shared::table::Table;
 use downgrade::Downgrade;
 use feature_level::{Level, is_upgrading};
 use liveness::Explanation;
@@ -272,9 +271,7 @@ fn print_table(survey: &NodeSurvey) -> Result<(), Failed> {
     }
     print_line(headline(survey))?;
     let leader = survey.leader();
-    let mut table = Table::new();
-    table.load_style(NOTHING);
-    table.set_header([
+    let mut table = Table::new([
         "NODE", "ROLE", "CLIENT", "TERM", "LAST", "COMMIT", "APPLIED", "LAG", "CONTACT", "STATE",
         "VERSION",
     ]);
@@ -284,12 +281,8 @@ fn print_table(survey: &NodeSurvey) -> Result<(), Failed> {
     for answer in &survey.answers {
         table.add_row(row(answer, survey, &followers));
     }
-    for column in 3..9 {
-        if let Some(column) = table.column_mut(column) {
-            column.set_cell_alignment(CellAlignment::Right);
-        }
-    }
-    for line in table.to_string().lines() {
+    table.align_right(3..9);
+    for line in table.lines() {
         print_line(line.trim())?;
     }
     if survey.health.split.is_some() {

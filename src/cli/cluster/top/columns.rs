@@ -1,7 +1,6 @@
 //! Tables that leave out their least important columns where the terminal is narrow.
 
-use comfy_table::presets::NOTHING;
-use comfy_table::{CellAlignment, Table};
+use crate::cli::shared::table::Table;
 
 /// An empty cell. A column that has only empty cells is left out.
 pub(super) const NONE: &str = "-";
@@ -37,15 +36,9 @@ fn lines<T>(columns: &[&Column<T>], rows: &[T]) -> Vec<String> {
     if rows.is_empty() {
         return Vec::new();
     }
-    let mut table = Table::new();
-    table.load_style(NOTHING).set_header(columns.iter().map(|column| column.head));
-    table.add_rows(rows.iter().map(|row| columns.iter().map(move |column| column.text(row))));
-    for (drawn, column) in table.column_iter_mut().zip(columns) {
-        drawn.set_padding((0, 2));
-        if matches!(column.cell, Cell::Number(_)) {
-            drawn.set_cell_alignment(CellAlignment::Right);
-        }
-    }
+    let mut table = Table::new(columns.iter().map(|column| column.head));
+    rows.iter().for_each(|row| table.add_row(columns.iter().map(|column| column.text(row))));
+    table.align_right((0..columns.len()).filter(|at| matches!(columns[*at].cell, Cell::Number(_))));
     table.lines().map(|line| line.trim_end().to_owned()).collect()
 }
 

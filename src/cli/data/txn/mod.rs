@@ -64,9 +64,9 @@ fn rows(outer: &str, results: &[Success]) -> Vec<Value> {
     for (number, result) in (1..).zip(results) {
         let step = format!("{outer}{number}");
         let found: Vec<Value> = match result {
-            Success::Get { entry: Some(entry), .. } => vec![entry_json(entry).into()],
+            Success::Get { entry: Some(entry), .. } => vec![entry_json(entry)],
             Success::Range { entries, .. } if !entries.is_empty() => {
-                entries.iter().map(|entry| entry_json(entry).into()).collect()
+                entries.iter().map(entry_json).collect()
             }
             Success::Get { .. } => vec![json!({"count": 0})],
             Success::Range { count, .. } => vec![json!({"count": count})],
@@ -133,7 +133,7 @@ fn result_json(result: &Success) -> Value {
         Success::Delete { deleted, previous, .. } => {
             let mut map = Map::from_iter([("deleted".to_owned(), (*deleted).into())]);
             if let Some(previous) = previous {
-                let previous = previous.as_ref().map(|entry| Value::from(entry_json(entry)));
+                let previous = previous.as_ref().map(entry_json);
                 map.insert("previous".to_owned(), previous.unwrap_or_default());
             }
             map.into()

@@ -1,7 +1,5 @@
 //! `lock --list` without a name: all locks and elections, those that are held longest first.
 
-use comfy_table::Table;
-use comfy_table::presets::NOTHING;
 use quorate_tools::text::escape;
 use serde_json::Value;
 
@@ -11,6 +9,7 @@ use crate::cli::shared::connect::http::{HttpNodes, decode};
 use crate::cli::shared::output::{Failed, print_line, print_list, warn, warn_if_limited};
 use crate::cli::shared::report_pages::joined;
 use crate::cli::shared::stderr::say;
+use crate::cli::shared::table::Table;
 use crate::cli::shared::wall_clock::span;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {
@@ -40,10 +39,7 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
         say(format_args!("no lock or election is held{among}"));
         return Ok(());
     }
-    let mut table = Table::new();
-    table
-        .load_style(NOTHING)
-        .set_header(["NAME", "KIND", "STATE", "FOR", "HOLDER", "BY", "LEASE", "FROM"]);
+    let mut table = Table::new(["NAME", "KIND", "STATE", "FOR", "HOLDER", "BY", "LEASE", "FROM"]);
     for lock in locks {
         let others = lock["other_holders"].as_array().into_iter().flatten();
         let holders: Vec<_> = [&lock["holder"]].into_iter().chain(others).collect();
@@ -59,7 +55,7 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
             }
         }
     }
-    print_line(table.trim_fmt())
+    print_line(table)
 }
 
 fn row(lock: &Value, place: &Value, state: &str) -> Result<[String; 8], Failed> {

@@ -1,13 +1,12 @@
 //! Prints queues and their items. Names, errors and values are the users' own, so they are escaped.
 
-use comfy_table::Table;
-use comfy_table::presets::NOTHING;
 use quorate_client::{QueueCounts, QueueItem};
 use quorate_tools::text::escape;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, hint, insert_bytes, print_line, print_list};
+use crate::cli::shared::table::Table;
 use crate::cli::shared::wall_clock::{now_ms, span};
 
 const NONE: &str = "-";
@@ -66,15 +65,13 @@ fn table<const N: usize>(
         hint(common, Some(if_empty.to_owned()));
         return Ok(());
     }
-    let mut table = Table::new();
-    let mut ends = Vec::new();
-    for row in std::iter::once(header.map(str::to_owned)).chain(rows) {
-        let mut cells = Vec::from(row);
-        ends.extend(cells.pop());
-        table.add_row(cells);
+    let mut table = Table::new(&header[..N - 1]);
+    let mut ends = vec![header[N - 1].to_owned()];
+    for mut row in rows {
+        table.add_row(&row[..N - 1]);
+        ends.push(std::mem::take(&mut row[N - 1]));
     }
-    let mut lines = table.load_style(NOTHING).lines().zip(ends);
-    lines.try_for_each(|(start, end)| print_line(format_args!("{start} {end}")))
+    table.lines().zip(ends).try_for_each(|(start, end)| print_line(format_args!(" {start}  {end}")))
 }
 
 /// How long the oldest ready item has waited.

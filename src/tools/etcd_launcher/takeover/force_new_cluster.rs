@@ -60,7 +60,7 @@ pub(super) fn force(context: &Context<'_>) -> Result<(), Error> {
     check(context, former, &old, id)?;
     let name = data.cluster().to_owned();
     let state = found.best.state.nameless();
-    let head = Head::of(&state, &name, former, env!("CARGO_PKG_VERSION"));
+    let head = state.backup_head(&name, former, env!("CARGO_PKG_VERSION"));
     let head = Head { archives: quorate_node::last_heard::known_archives(dir), ..head };
     let (backup, state) = Verified::of_state(context.frontend, dir, head, state)?;
     let state = state.restored(context.alone(id), Jump::ToClock);
