@@ -50,7 +50,7 @@ fn blocking_python() -> Command {
 }
 
 fn python_running(script: &str) -> Command {
-    let check = ["-c", "import msgpack, websockets"];
+    let check = ["-c", "import msgpack, msgspec, websockets"];
     let mut command = command("python3", &check, script);
     command.env("PYTHONPATH", clients().join("python")).env("PYTHONDONTWRITEBYTECODE", "1");
     command
@@ -74,7 +74,7 @@ async fn the_rust_client_passes_every_scenario() {
 }
 
 #[tokio::test]
-#[ignore = "needs Python with msgpack and websockets"]
+#[ignore = "needs Python with msgpack, msgspec and websockets"]
 async fn the_python_client_passes_every_scenario() {
     scenarios::play(python).await;
 }
@@ -86,7 +86,7 @@ async fn the_javascript_client_passes_every_scenario() {
 }
 
 #[tokio::test]
-#[ignore = "needs Node.js, and Python with msgpack and websockets"]
+#[ignore = "needs Node.js, and Python with msgpack, msgspec and websockets"]
 async fn different_languages_share_locks_elections_queues_and_claims() {
     let pairs = [[RUST, python], [python, node], [node, RUST]];
     futures_util::future::join_all(pairs.map(scenarios::play_mixed)).await;

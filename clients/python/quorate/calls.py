@@ -20,7 +20,8 @@ from .deadlines import Deadlines
 from .doubts import Doubts
 from .errors import NotExecuted, QuorateError, Unknown, failed, outcome
 from .room import Room
-from .wire import Arguments, Composed, Result, key_in, pack, request
+from .shapes import PAGE, PageArguments
+from .wire import Arguments, Composed, Result, Shape, key_in, pack, request
 
 READS = frozenset(
     {
@@ -123,6 +124,7 @@ class Call:
     """The operation and the key of a `Composed` transaction."""
     blocks: tuple[Block, ...] = ()
     """The write is sent only while none of these has lost its lock."""
+    shape: Shape | None = None
 
     def unknown(self, number: int, reason: str) -> Unknown:
         """Return the error for an unknown outcome. It names only a session that can resolve it."""
@@ -175,6 +177,8 @@ class Calls:
         call = Call(name, pack({name: arguments}), answer, float(deadline), name not in READS)
         if isinstance(arguments, Composed):
             call.stands_for = (arguments.operation, arguments.key)
+        elif isinstance(arguments, PageArguments):
+            call.shape = PAGE
         if not call.is_write and arguments and arguments.get("consistency") == "stale":
             call.stale = Staleness(bool(arguments.get("revision")))
         if call.is_write and BLOCKS.get() and needs_lock(name, arguments):
@@ -369,6 +373,10 @@ class Calls:
         self._refused -= given_up
         self.doubts.acknowledge_known()
         return max(given_up) <= self._acked()
+
+    def _shape_of(self, number: int) -> Shape | None:
+        call = self._owed.get(number)
+        return call.shape if call else None
 
     def _on_reply(self, number: int, result: Result) -> None:
         call = None if "event" in result else self._owed.pop(number, None)

@@ -277,15 +277,24 @@ class Client:
         One page is in memory at a time. All pages are of one revision: a scan that outlasts the
         nodes' history raises `Compacted`. `read_all` needs no history.
         """
+        return listing.scan(self._pages(prefix, start, end, limit, keys_only))
+
+    def _pages(
+        self,
+        prefix: Data | None,
+        start: Data | None,
+        end: Data | None,
+        limit: int | None,
+        keys_only: bool,
+    ) -> AsyncGenerator[Result, None]:
         if limit is not None and operator.index(limit) < 0:
             raise ValueError(f"`limit` must not be negative, but is {limit}")
         keys = keys_of(prefix=prefix, start=start, end=end)
-        return listing.scan(self, {**keys, "keys_only": bool(keys_only)}, limit)
+        return listing.pages(self, {**keys, "keys_only": bool(keys_only)}, limit)
 
     async def read_all(self, prefix: Data) -> tuple[list[Entry], int]:
         """Return all entries of a prefix at one revision, and that revision."""
-        found = await listing.read_all(self, as_bytes(prefix))
-        return found.in_order(), found.revision
+        return await listing.read_all(self, as_bytes(prefix))
 
     async def transaction(self, txn: Txn) -> Committed:
         """Execute several operations together or not at all."""

@@ -360,6 +360,7 @@ class Session(Calls):
         self._resume()
         self._set_state("connected")
         socket.on_replies = self._on_replies
+        socket.shape_of = self._shape_of
         probes = Probes(socket, self._selector, self.scout, self._token)
         try:
             await race(

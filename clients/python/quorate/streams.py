@@ -11,7 +11,7 @@ import contextlib
 import math
 from abc import abstractmethod
 from collections import deque
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .clock import Duration, limited
@@ -44,7 +44,7 @@ class Stream(AsyncGenerator[T, None]):
         """Wait until it has begun: it will yield every later change, by any client."""
 
     @abstractmethod
-    async def _next(self) -> T: ...
+    def _next(self) -> Awaitable[T]: ...
 
     async def next(self, *, wait: Duration | None = None) -> T:
         """Wait for the next change. After `wait`, raise `TimeoutError` and stay usable."""
@@ -53,6 +53,9 @@ class Stream(AsyncGenerator[T, None]):
                 return await self.asend(None)
         except StopAsyncIteration:
             raise NotExecuted("closed", "this watch was closed") from None
+
+    def __anext__(self) -> Coroutine[Any, Any, T]:
+        return self.asend(None)
 
     async def asend(self, value: None, /) -> T:
         """Wait for the next change, like `anext`."""
@@ -127,8 +130,8 @@ class Watch(Stream[Change]):
         """Wait until it has begun: it will yield every later change, by any client."""
         await reach(self._client, self._begin(), 0)
 
-    async def _next(self) -> Change:
-        return await (self._watcher or self._begin()).next()
+    def _next(self) -> Awaitable[Change]:
+        return (self._watcher or self._begin()).next()
 
     def _begin(self) -> Watcher:
         self._check_open()

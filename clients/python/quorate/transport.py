@@ -32,9 +32,11 @@ from .wire import (
     Leader,
     ProtocolError,
     Result,
+    ShapeOf,
     decode,
     encode,
     leader_in,
+    no_shape,
 )
 
 FileName: TypeAlias = str | os.PathLike[str]
@@ -120,6 +122,7 @@ class Socket(ClientConnection):
     """Counted so that a long message is not mistaken for silence."""
     on_replies: Callable[[list[tuple[int, Result]]], None] | None = None
     """Takes the replies of valid, unfragmented messages. Other messages go to `replies`."""
+    shape_of: ShapeOf = staticmethod(no_shape)
     address = ""
     opening_seconds = 0.0
     """How long the connection took to open, which is a measure of distance."""
@@ -169,7 +172,7 @@ class Socket(ClientConnection):
         try:
             message = bytes(event.data)
             if not self._is_sign_of_life(message):
-                self.on_replies(self._decoder.decode(message))
+                self.on_replies(self._decoder.decode(message, self.shape_of))
         except ProtocolError:
             self.on_replies = None
             super().process_event(event)
@@ -182,7 +185,7 @@ class Socket(ClientConnection):
     async def replies(self) -> list[tuple[int, Result]]:
         """Wait for the next message and decode it. A sign of life has no replies."""
         message = await self.recv(decode=False)
-        return [] if self._is_sign_of_life(message) else decode(message)
+        return [] if self._is_sign_of_life(message) else decode(message, self.shape_of)
 
     def _is_sign_of_life(self, message: bytes) -> bool:
         return not message and bool(self.relay)

@@ -74,8 +74,7 @@ class View:
         self._check_ready()
         with self._mutex:
             if self._snapshot is None:
-                in_order = {entry.key: entry for entry in self._listing.in_order()}
-                self._snapshot = MappingProxyType(in_order)
+                self._snapshot = MappingProxyType(self._listing.in_order().copy())
             return self._snapshot
 
     async def ready(self, *, wait: Duration | None = None) -> bool:
@@ -117,7 +116,7 @@ class View:
     def _inherit(self, parent: View) -> View:
         """Begin with the copy of a parent process. Its mutex may be locked for ever."""
         if parent._updates:
-            self._listing = Listing(dict(parent._listing.entries), parent.revision)
+            self._listing = Listing(dict(parent._listing.entries), parent.revision, is_sorted=False)
             for change in parent._applying:
                 self._listing.apply(change)
                 self._listing.revision = max(self.revision, change.revision)

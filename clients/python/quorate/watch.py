@@ -6,15 +6,17 @@ import asyncio
 import re
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Literal
+
+from msgspec import Struct
 
 from .clock import now
 from .errors import Compacted, NotExecuted, closed
 from .route import Backoff
+from .shapes import Events
 from .transport import log
 from .watch_pool import WatchConnection, WatchPool
-from .wire import Arguments, Entry, Result, entry_or_none
+from .wire import Arguments, Entry, Result, like_dataclass
 
 BUFFER_BYTES = 8 << 20
 """How much may wait for a slow reader. Later changes are fetched from the nodes' history."""
@@ -28,8 +30,8 @@ LIMIT = re.compile(r"\((limits|runtime)\.\w+\)")
 """How a node names the setting whose limit it has reached."""
 
 
-@dataclass(frozen=True, slots=True)
-class Change:
+@like_dataclass
+class Change(Struct, frozen=True, gc=False):
     """A put or a delete of one key."""
 
     kind: Literal["put", "delete"]
@@ -72,7 +74,10 @@ class Watcher:
         self._store: int | None = None
         self._is_accepted = False
         self._has_warned_of_limit = False
-        self._buffer: deque[Change] = deque()
+        self._current: deque[Change] = deque()
+        """What is left of the revision that is being read."""
+        self._buffer: deque[tuple[list[Change], int]] = deque()
+        """The changes of each later revision, and their size."""
         self._buffered_bytes = 0
         self._consumer: Callable[[Change], None] | None = None
         self._error: Exception | None = None
@@ -100,15 +105,18 @@ class Watcher:
         """Wait for the next change. An error is raised after the changes that came before it."""
         if self._pool.is_closed:
             raise closed()
-        while not self._buffer:
-            await self._wait()
-        return self._pop()
+        while not self._current:
+            if self._buffer:
+                self._current.extend(self._pop())
+            else:
+                await self._wait()
+        return self._current.popleft()
 
     async def take_all(self) -> list[Change]:
         """Wait for changes or progress. Return the changes that have arrived: whole revisions."""
-        if not self._buffer:
+        if not (self._current or self._buffer):
             await self._wait()
-        return [self._pop() for _ in range(len(self._buffer))]
+        return self._drain()
 
     async def reach(self, revision: int) -> None:
         """Wait until the watch has begun, and all changes up to `revision` have arrived."""
@@ -118,8 +126,9 @@ class Watcher:
     def divert(self, consumer: Callable[[Change], None] | None) -> None:
         """Hand buffered and future changes straight to `consumer`. `None` buffers them again."""
         self._consumer = consumer
-        while consumer and self._buffer:
-            consumer(self._pop())
+        if consumer:
+            for change in self._drain():
+                consumer(change)
 
     async def _wait(self) -> None:
         if self._error:
@@ -127,18 +136,26 @@ class Watcher:
         self._updated.clear()
         await self._updated.wait()
 
-    def _push(self, change: Change) -> None:
-        self._buffer.append(change)
-        self._buffered_bytes += _size(change)
+    def _push(self, changes: list[Change]) -> None:
+        size = sum(map(_size, changes))
+        self._buffer.append((changes, size))
+        self._buffered_bytes += size
         if self._buffered_bytes >= BUFFER_BYTES:
             self._has_room.clear()
 
-    def _pop(self) -> Change:
-        change = self._buffer.popleft()
-        self._buffered_bytes -= _size(change)
+    def _pop(self) -> list[Change]:
+        changes, size = self._buffer.popleft()
+        self._buffered_bytes -= size
         if self._buffered_bytes <= BUFFER_BYTES // 2:
             self._has_room.set()
-        return change
+        return changes
+
+    def _drain(self) -> list[Change]:
+        changes = list(self._current)
+        self._current.clear()
+        while self._buffer:
+            changes += self._pop()
+        return changes
 
     def _fail(self, error: Exception) -> None:
         self._error = self._error or error
@@ -195,8 +212,8 @@ class Watcher:
             self._has_warned_of_limit = True
 
     def _on_result(self, result: Result) -> bool:
-        body = result["ok"] if "ok" in result else result["event"]
-        store = body.get("store") or self._store
+        event: Events | None = result.get("event")
+        store = (event.store if event else result["ok"].get("store")) or self._store
         if self._store not in (None, store):
             message = "the cluster was recreated or restored: read the keys, and watch again"
             self._fail(Compacted(message, 0))
@@ -204,30 +221,27 @@ class Watcher:
         self._store = store
         self._is_accepted = True
         self._has_warned_of_limit = False
-        if "ok" in result:
-            self.next_revision = self.next_revision or body["revision"] + 1
+        if event:
+            self._on_event(event)
         else:
-            self._on_event(body)
+            self.next_revision = self.next_revision or result["ok"]["revision"] + 1
         self._updated.set()
         return self._has_room.is_set()
 
-    def _on_event(self, event: Result) -> None:
+    def _on_event(self, event: Events) -> None:
         self.confirmed_at = now()
         self._failures.clear()
         self._backoff.reset()
-        revision = event["revision"]
+        revision = event.revision
         if revision < self.next_revision:
             return
-        changes = [
-            Change(
-                row["kind"], Entry.of(row["entry"]), revision, entry_or_none(row.get("previous"))
-            )
-            for row in event["events"]
-        ]
+        changes = [Change(it.kind, it.entry, revision, it.previous) for it in event.events]
         self.next_revision = revision + 1
-        consume = self._consumer or self._push
-        for change in changes:
-            consume(change)
+        if self._consumer:
+            for change in changes:
+                self._consumer(change)
+        elif changes:
+            self._push(changes)
 
 
 def _size(change: Change) -> int:

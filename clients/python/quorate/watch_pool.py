@@ -16,6 +16,7 @@ from .rotation import Rotation
 from .route import MAX_PAUSE_SECONDS, Route
 from .scout import Scout
 from .secret import Token
+from .shapes import WATCH
 from .tasks import cancel, race
 from .transport import CannotDialError, Socket, explain, log
 from .wire import Arguments, Result, encode
@@ -32,8 +33,10 @@ TOKEN_ERRORS = frozenset({"unauthenticated", "permission_denied"})
 class Subscription:
     """One watch on one connection."""
 
-    def __init__(self, number: int, on_result: Callable[[Result], bool]) -> None:
+    def __init__(self, number: int, on_result: Callable[[Result], bool], shares: bool) -> None:
         self.number = number
+        self.shares_progress = shares
+        self.is_accepted = False
         self.on_result = on_result
         """Takes an `ok` or an `event`, and returns whether it wants more."""
         self.ended = asyncio.Event()
@@ -53,6 +56,8 @@ class WatchConnection:
         self._tokens = (rotation.token, rotation.token)
         """The session's token and the program's, when the connection opened."""
         self._capacity = DEFAULT_CAPACITY
+        self._shares_progress = True
+        """Asks for one report on all watches. Nodes before 0.9.0 refuse that."""
         self._subscriptions: dict[int, Subscription] = {}
         self._last_id = 0
         self._unsent: dict[int, bytes] = {}
@@ -72,8 +77,9 @@ class WatchConnection:
         """Ask the node for a watch."""
         if not self._subscriptions:
             self._silent_seconds = 0.0
-        self._request("watch", {**arguments, "progress_ms": PROGRESS_SECONDS * 1_000})
-        subscription = Subscription(self._last_id, on_result)
+        shared = {"shared_progress": True} if self._shares_progress else {}
+        self._request("watch", {**arguments, "progress_ms": PROGRESS_SECONDS * 1_000, **shared})
+        subscription = Subscription(self._last_id, on_result, self._shares_progress)
         self._subscriptions[subscription.number] = subscription
         return subscription
 
@@ -108,6 +114,7 @@ class WatchConnection:
                 if "error" in result:
                     self.end(failed(result["error"]))
                     return
+                socket.shape_of = lambda _: WATCH
                 await race(
                     self._write(socket),
                     self._read(socket),
@@ -138,14 +145,23 @@ class WatchConnection:
         while True:
             for number, result in await socket.replies():
                 self._owed.discard(number)
-                if "event" in result:
+                if event := result.get("event"):
                     self._silent_seconds = 0.0
-                if subscription := self._subscriptions.get(number):
+                if event and event.all:
+                    self._deliver_to_all(result)
+                elif subscription := self._subscriptions.get(number):
                     self._deliver(subscription, result)
             self._messages += 1
 
+    def _deliver_to_all(self, report: Result) -> None:
+        """The report says nothing about a watch whose request is still on its way."""
+        for subscription in list(self._subscriptions.values()):
+            if subscription.is_accepted:
+                self._deliver(subscription, report)
+
     def _deliver(self, subscription: Subscription, result: Result) -> None:
         if "error" not in result:
+            subscription.is_accepted = True
             if not subscription.on_result(result):
                 self.unsubscribe(subscription)
             return
@@ -156,6 +172,9 @@ class WatchConnection:
             # This node's limit is below the default.
             accepted = sum(number < subscription.number for number in self._subscriptions)
             self._capacity = max(1, accepted)
+            self.unsubscribe(subscription)
+        elif error.code == "unsupported" and subscription.shares_progress:
+            self._shares_progress = False
             self.unsubscribe(subscription)
         else:
             self.unsubscribe(subscription, error)

@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import operator
 import os
-from dataclasses import dataclass
-from typing import Any, SupportsIndex, TypeAlias, TypedDict, cast
+from collections.abc import Callable
+from dataclasses import dataclass, make_dataclass
+from typing import Any, SupportsIndex, TypeAlias, TypedDict, TypeVar, cast
 from uuid import UUID
 
 import msgpack
+import msgspec
 
 Data: TypeAlias = str | bytes | bytearray | memoryview
 """A key or a value. Text is stored as UTF-8."""
@@ -19,6 +21,11 @@ Name: TypeAlias = Data | int | UUID | os.PathLike[str]
 """The name of a lock, an election or a queue."""
 Arguments: TypeAlias = dict[str, Any]
 Result: TypeAlias = dict[str, Any]
+Shape: TypeAlias = Callable[[memoryview], object]
+"""Decodes a result into typed objects; see `shapes.py`."""
+ShapeOf: TypeAlias = Callable[[int], Shape | None]
+"""Gives the shape of the results for a request's id, if they have one."""
+S = TypeVar("S", bound=msgspec.Struct)
 
 MAX_MESSAGE_BYTES = 160 << 20
 """Enough for a transaction that reads two values of the largest size that nodes allow."""
@@ -108,9 +115,13 @@ def encode(number: int, name: str, arguments: Arguments, acked: int = 0) -> byte
     return request(number, pack({name: arguments}), acked)
 
 
-def decode(message: bytes) -> list[tuple[int, Result]]:
+def no_shape(_: int) -> None:
+    """Decode the result of each request as plain dicts and lists."""
+
+
+def decode(message: bytes, shape_of: ShapeOf = no_shape) -> list[tuple[int, Result]]:
     """Decode all replies of a message. Each has an id, and one of `ok`, `error` and `event`."""
-    return _unpack(_unpacker(len(message)), message)
+    return _unpack(_unpacker(len(message)), message, shape_of)
 
 
 class Decoder:
@@ -119,9 +130,11 @@ class Decoder:
     def __init__(self) -> None:
         self._unpacker = _unpacker(SMALL_BYTES)
 
-    def decode(self, message: bytes) -> list[tuple[int, Result]]:
+    def decode(self, message: bytes, shape_of: ShapeOf) -> list[tuple[int, Result]]:
         """Decode all replies of a message."""
-        return decode(message) if len(message) > SMALL_BYTES else _unpack(self._unpacker, message)
+        if len(message) > SMALL_BYTES:
+            return decode(message, shape_of)
+        return _unpack(self._unpacker, message, shape_of)
 
 
 def _unpacker(size: int) -> Any:
@@ -129,36 +142,54 @@ def _unpacker(size: int) -> Any:
     return msgpack.Unpacker(raw=False, strict_map_key=False, max_buffer_size=size)
 
 
-def _unpack(unpacker: Any, message: bytes) -> list[tuple[int, Result]]:
-    end = unpacker.tell() + len(message)
+def _unpack(unpacker: Any, message: bytes, shape_of: ShapeOf) -> list[tuple[int, Result]]:
+    """Only `msgpack` can find where a reply ends: `msgspec` takes one value at a time."""
+    start = unpacker.tell()
+    end = start + len(message)
     unpacker.feed(message)
     replies: list[tuple[int, Result]] = []
     try:
         while not replies or unpacker.tell() < end:
-            replies.append(_checked(unpacker.unpack()))
-    except (msgpack.UnpackException, ValueError, TypeError):
+            length = unpacker.read_array_header()
+            number = unpacker.unpack()
+            if length < 2 or not isinstance(number, int):
+                raise ProtocolError
+            if shape := shape_of(number):
+                at = unpacker.tell() - start
+                unpacker.skip()
+                result = shape(memoryview(message)[at : unpacker.tell() - start])
+            else:
+                result = unpacker.unpack()
+            replies.append((number, _checked(result)))
+            while length > 2:
+                unpacker.skip()
+                length -= 1
+    except (msgpack.UnpackException, msgspec.DecodeError, ValueError, TypeError):
         raise ProtocolError from None
     return replies
 
 
-def _checked(reply: Any) -> tuple[int, Result]:
-    if isinstance(reply, list) and len(reply) >= 2:
-        number = reply[0]
-        result = reply[1]
-        if isinstance(number, int) and isinstance(result, dict) and _is_result(result):
-            return number, result
+def _checked(result: Any) -> Result:
+    if isinstance(result, dict):
+        if "error" in result:
+            error = result["error"]
+            if isinstance(error, dict) and error.keys() >= {"code", "message"}:
+                return result
+        elif isinstance(result.get("ok", result.get("event")), (dict, msgspec.Struct)):
+            return result
     raise ProtocolError
 
 
-def _is_result(result: Result) -> bool:
-    if "error" in result:
-        error = result["error"]
-        return isinstance(error, dict) and error.keys() >= {"code", "message"}
-    return isinstance(result.get("ok", result.get("event")), dict)
+def like_dataclass(struct: type[S]) -> type[S]:
+    """Let `dataclasses.asdict`, `replace` and their users, such as FastAPI, handle a struct."""
+    twin = make_dataclass(struct.__name__, struct.__annotations__.items(), frozen=True)
+    for name in ("__dataclass_fields__", "__dataclass_params__"):
+        setattr(struct, name, getattr(twin, name))
+    return struct
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+@like_dataclass
+class Entry(msgspec.Struct, frozen=True, gc=False):
     """A key and its value at one revision."""
 
     key: bytes

@@ -4,7 +4,9 @@ Do not change it: whatever fails here also breaks users' programs.
 """
 
 import asyncio
+import copy
 import dataclasses
+import pickle
 import shutil
 
 import pytest
@@ -30,6 +32,17 @@ def test_values():
     assert change.key == b"k"
     assert change.value == b"[1]"
     assert dataclasses.astuple(Committed(succeeded=True, revision=3, results=[])) == (True, 3, [])
+
+
+def test_entries_and_changes_behave_like_frozen_dataclasses():
+    entry = Entry(b"k", b"v", 2, 3, 4)
+    change = Change("put", entry, 3)
+    assert dataclasses.astuple(change) == ("put", (b"k", b"v", 2, 3, 4, 0), 3, None)
+    assert dataclasses.asdict(dataclasses.replace(entry, lease=7))["lease"] == 7
+    assert len({change, pickle.loads(pickle.dumps(change)), copy.deepcopy(change)}) == 1
+    assert repr(entry).startswith("Entry(key=b'k', value=b'v', create_revision=2")
+    with pytest.raises(AttributeError):
+        entry.value = b""
 
 
 def test_errors():

@@ -1,12 +1,15 @@
 """When watches begin and end, and what views show."""
 
 import asyncio
+import random
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from manual_node import manual_node
 
 import quorate
-from quorate import Txn, sync, testing
+from quorate import Change, Entry, Txn, sync, testing
+from quorate.listing import Listing
 
 
 @pytest.mark.parametrize("sessionless", [False, True])
@@ -75,3 +78,46 @@ def test_a_view_shows_whole_transactions_and_survives_a_restart():
         view.close()
         with pytest.raises(quorate.NotExecuted, match="closed"):
             view.changed()
+
+
+def put(key):
+    return Change("put", Entry(key, b"", 1, 1, 1), 1)
+
+
+def test_a_listing_is_sorted_again_only_after_a_key_that_is_out_of_order():
+    listing = Listing({}, 0)
+    listing.add({"entries": [put(key).entry for key in (b"a", b"c", b"d")]})
+    entries = listing.in_order()
+    for change in (put(b"a"), put(b"e"), Change("delete", put(b"d").entry, 1)):
+        listing.apply(change)
+        assert listing.in_order() is entries
+    chance = random.Random(1)
+    for _ in range(1_000):
+        entry = put(bytes([chance.randrange(95, 110)])).entry
+        listing.apply(Change(chance.choice(["put", "delete"]), entry, 1))
+        if chance.random() < 0.3:
+            assert list(listing.in_order()) == sorted(listing.entries)
+
+
+async def test_a_shared_report_advances_each_watch_that_the_node_has_accepted_and_no_other():
+    async with manual_node("watch") as node, quorate.connect(node.address) as db:
+        watches = [db.watch(key=key, from_revision=2) for key in "abc"]
+        first, second, _ = [await node.next() for _ in watches]
+        assert first.arguments["shared_progress"]
+        await first.succeed()
+        await second.succeed()
+        await first.reply({"event": {"revision": 9, "events": [], "all": True}})
+        await first.socket.close()
+        resumed = [(await node.next()).arguments for _ in watches]
+        assert {it["key"]: it["from_revision"] for it in resumed} == {b"a": 10, b"b": 10, b"c": 2}
+
+
+async def test_a_node_that_cannot_share_reports_is_asked_for_one_on_each_watch():
+    async with manual_node("watch") as node, quorate.connect(node.address) as db:
+        watch = db.watch(key="a", from_revision=2)
+        await (await node.next()).refuse("unsupported")
+        second = await node.next()
+        assert "shared_progress" not in second.arguments
+        await second.refuse("unsupported")
+        with pytest.raises(quorate.NotExecuted, match="unsupported"):
+            await anext(watch)

@@ -42,7 +42,7 @@ const SEEDS: Range<u64> = 0..8;
 const SEEDS_AT_ONCE: usize = 4;
 
 #[test]
-#[ignore = "needs Node.js, and Python with msgpack and websockets"]
+#[ignore = "needs Node.js, and Python with msgpack, msgspec and websockets"]
 fn every_client_follows_the_rules() {
     let seeds = std::env::var("QUORATE_SEEDS").map_or(SEEDS, |range| {
         let (from, to) = range.split_once("..").expect("QUORATE_SEEDS is FROM..TO");

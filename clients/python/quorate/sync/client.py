@@ -170,9 +170,8 @@ class Client:
         keys_only: bool = False,
     ) -> Generator[Entry, None, None]:
         """Yield the entries of a range in order. See `quorate.Client.scan`."""
-        return iterate(
-            self._direct.scan(prefix, start=start, end=end, limit=limit, keys_only=keys_only)
-        )
+        pages = iterate(self._direct._pages(prefix, start, end, limit, keys_only))
+        return (entry for page in pages for entry in page["entries"])
 
     def watch(
         self,
