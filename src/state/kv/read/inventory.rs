@@ -109,9 +109,11 @@ impl<'a> Inventory<'a> {
         most: usize,
         rights: &Rights,
     ) -> Folders<'a> {
+        // `memcmp` can be slow with the dangling pointer of an empty slice.
+        let is_inside = |key: &[u8]| prefix.is_empty() || key.starts_with(prefix);
         let mut history = BTreeMap::new();
         for (change, _) in self.history.stamped() {
-            if change.key().starts_with(prefix) && rights.may_read(change.key()) {
+            if is_inside(change.key()) && rights.may_read(change.key()) {
                 *history.entry(folder_of(change.key(), prefix.len(), depth)).or_default() +=
                     change.bytes();
             }
@@ -121,7 +123,7 @@ impl<'a> Inventory<'a> {
         // current key are in memory, however many there are.
         let mut open: Vec<Folder<'a>> = Vec::new();
         let keys = self.data.from(Bound::Included(prefix));
-        let keys = keys.take_while(|(key, _)| key.starts_with(prefix));
+        let keys = keys.take_while(|(key, _)| is_inside(key));
         for (key, item) in keys.filter(|(key, _)| rights.may_read(key)) {
             while let Some(complete) = open.pop_if(|it| !key.starts_with(it.prefix)) {
                 largest.add(complete);
