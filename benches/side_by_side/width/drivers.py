@@ -57,11 +57,16 @@ def reported(target: Target, *command: object) -> Cost:
     """Runs a load generator, which times itself without its start."""
     with target.meter(1) as meter:
         printed = target.run(*command)
-    report = report_of(printed.decode().splitlines()[0])
+    line = printed.decode().splitlines()[0]
+    report = json.loads(line)
+    if "delivered" in report:
+        # `quorate bench watch` has other fields, and fails unless every event has arrived.
+        units, client = report["delivered"], report["generator_cpu_seconds"]
+    else:
+        units, client = report_of(line)["completed"], report["generator"]["cpu_seconds"]
     # A transaction whose condition fails is cheaper.
-    expect(report.get("conflicts", 0) < report["completed"] / 20)
-    seconds = (meter.cost.nodes / 1e6, report["generator"]["cpu_seconds"], report["seconds"])
-    return cost_of(*seconds, units=report["completed"])
+    expect(report.get("conflicts", 0) < units / 20)
+    return cost_of(meter.cost.nodes / 1e6, client, report["seconds"], units=units)
 
 
 def go(operation: str, options: str) -> Job:

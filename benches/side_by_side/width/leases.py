@@ -10,7 +10,7 @@ from width.meter import expect
 from width.rows import ONE, THREE, rows
 from width.target import Target, under
 
-LEASES = (300, 3000)
+LEASES = (100, 1000)
 HOUR = 3600
 
 
@@ -60,8 +60,11 @@ def cli_list(target: Target, size: int) -> Cost:
 
 def expire(target: Target, size: int) -> Cost:
     """Lets leases with one key each expire."""
-    # All keys must be written before the first lease ends.
-    ttl = 2 + size // 1000
+    # All keys must be written before the first lease ends. Two other writes each show how long
+    # that takes on this machine.
+    began = time.monotonic()
+    revoke(target, grants(target, size))
+    ttl = 2 + int(2 * (time.monotonic() - began))
     first_end = time.monotonic() + ttl
     leases = enumerate(grants(target, size, ttl))
     target.calls(

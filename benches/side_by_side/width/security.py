@@ -58,7 +58,8 @@ def with_token(target: Target) -> str:
     if not target.is_quorate:
         return with_password(target)
     target.command("auth init --out root")
-    target.command("--token-file root token create app --role writer --prefix k --out app")
+    rights = "--role writer --partial-prefix k"
+    target.command(f"--token-file root token create app --out app {rights}")
     return (target.folder / "app").read_text().strip()
 
 

@@ -102,6 +102,8 @@ async def python_watchers(target: Target, size: int) -> Cost:
                 event = await anext(stream)
             expect((event if target.is_quorate else event.kv).key, key)
 
+        # The first event of a watch costs more than later ones.
+        await call()
         return await target.meter().repeat_async(call, size)
 
 
