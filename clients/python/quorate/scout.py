@@ -53,7 +53,6 @@ class Scout:
 
     async def refresh(self, socket: Socket, ask: Callable[[], Awaitable[Result]]) -> None:
         """Refresh the member list while a connection lasts, since members join and leave."""
-        self.refusal = ""
         while self._book.learns:
             if (left := self._book.updated_at + REFRESH_SECONDS - now()) > 0:
                 await asyncio.sleep(left)

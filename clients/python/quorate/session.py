@@ -361,21 +361,25 @@ class Session(Calls):
         self._set_state("connected")
         socket.on_replies = self._on_replies
         socket.shape_of = self._shape_of
-        probes = Probes(socket, self._selector, self.scout, self._token)
+        self.scout.refusal = ""
         try:
-            await race(
-                self._write(socket),
-                self._read(socket),
-                self._check_liveness(socket),
-                self.rotation.poll(socket.address, lambda: self._leave_for_token(socket)),
-                self._follow_new_leader(probes),
-                self._move_to_better_node(probes),
-                self.scout.refresh(socket, lambda: self.post("members", {}, math.inf)),
-            )
+            await race(self._write(socket), self._read(socket), self._supervise(socket))
         finally:
             socket.on_replies = None
             self._socket = None
             self._route.home.book.in_use.remove(socket.address)
+
+    async def _supervise(self, socket: Socket) -> None:
+        """Run the periodic checks. A connection that ends before the first needs no tasks."""
+        await asyncio.sleep(CHECK_SECONDS)
+        probes = Probes(socket, self._selector, self.scout, self._token)
+        await race(
+            self._check_liveness(socket),
+            self.rotation.poll(socket.address, lambda: self._leave_for_token(socket)),
+            self._follow_new_leader(probes),
+            self._move_to_better_node(probes),
+            self.scout.refresh(socket, lambda: self.post("members", {}, math.inf)),
+        )
 
     async def _follow_new_leader(self, probes: Probes) -> None:
         self._route.hint(await probes.find_new_leader(self._monitor.overdue))
@@ -533,7 +537,6 @@ class Session(Calls):
         """Leave a silent node, and keep an idle session alive."""
         idle_seconds = self._session_seconds / 3
         while True:
-            await asyncio.sleep(CHECK_SECONDS)
             self._monitor.check(socket, is_waiting=bool(self._owed))
             is_overdue = self._monitor.overdue.is_set()
             if is_overdue:
@@ -542,6 +545,7 @@ class Session(Calls):
             is_unheard = bool(self.waits) and now() - self._heard_at > WAITER_PING_SECONDS
             if (is_overdue or is_idle or is_unheard) and (ping := self._new_ping()):
                 self.submit(ping)
+            await asyncio.sleep(CHECK_SECONDS)
 
     def _new_ping(self) -> Call | None:
         if self._ping and not self._ping.done():

@@ -8,6 +8,7 @@ import errno
 import functools
 import logging
 import os
+import re
 import ssl
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
@@ -49,6 +50,8 @@ CHECK_SECONDS = 0.1
 """How often a connection with calls is checked for silence."""
 NEXT_IP_SECONDS = 0.25
 """How long one IP address of a host is tried before the next one joins in (RFC 8305)."""
+IP_ADDRESS = re.compile(r"\[|(\d+\.){3}\d+:")
+"""Begins an address whose host is one IP address, so that there is nothing to race."""
 BUGS = (AttributeError, ImportError, NameError, NotImplementedError, TypeError)
 """Errors of a dial that no node and no network can cause."""
 CLIENT_NAME = "quorate-python/0.9.0"
@@ -241,7 +244,9 @@ async def open_socket(address: str, tls: Trust | ssl.SSLContext | None) -> Socke
     context = tls.context() if isinstance(tls, Trust) else tls
     started_at = now()
     try:
-        if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop):
+        if IP_ADDRESS.match(address):
+            socket = await _open(uri, context)
+        elif isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop):
             socket = await _open(uri, context, happy_eyeballs_delay=NEXT_IP_SECONDS)
         else:
             socket = await _open_at_any_ip(uri, context)

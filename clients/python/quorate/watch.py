@@ -85,6 +85,8 @@ class Watcher:
         """Why each address failed since the last progress."""
         self._backoff = Backoff()
         self._updated = asyncio.Event()
+        self._has_changes = asyncio.Event()
+        """Unlike `_updated`, this wakes no reader for a report of progress."""
         self._has_room = asyncio.Event()
         self._has_room.set()
 
@@ -109,19 +111,19 @@ class Watcher:
             if self._buffer:
                 self._current.extend(self._pop())
             else:
-                await self._wait()
+                await self._wait(self._has_changes)
         return self._current.popleft()
 
     async def take_all(self) -> list[Change]:
         """Wait for changes or progress. Return the changes that have arrived: whole revisions."""
         if not (self._current or self._buffer):
-            await self._wait()
+            await self._wait(self._updated)
         return self._drain()
 
     async def reach(self, revision: int) -> None:
         """Wait until the watch has begun, and all changes up to `revision` have arrived."""
         while self.next_revision <= revision:
-            await self._wait()
+            await self._wait(self._updated)
 
     def divert(self, consumer: Callable[[Change], None] | None) -> None:
         """Hand buffered and future changes straight to `consumer`. `None` buffers them again."""
@@ -130,16 +132,17 @@ class Watcher:
             for change in self._drain():
                 consumer(change)
 
-    async def _wait(self) -> None:
+    async def _wait(self, news: asyncio.Event) -> None:
         if self._error:
             raise self._error
-        self._updated.clear()
-        await self._updated.wait()
+        news.clear()
+        await news.wait()
 
     def _push(self, changes: list[Change]) -> None:
         size = sum(map(_size, changes))
         self._buffer.append((changes, size))
         self._buffered_bytes += size
+        self._has_changes.set()
         if self._buffered_bytes >= BUFFER_BYTES:
             self._has_room.clear()
 
@@ -160,6 +163,7 @@ class Watcher:
     def _fail(self, error: Exception) -> None:
         self._error = self._error or error
         self._updated.set()
+        self._has_changes.set()
 
     async def _run(self) -> None:
         try:
