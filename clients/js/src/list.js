@@ -91,6 +91,7 @@ export class RangeReader {
   async listAndWatch(pool, request = this.#keys) {
     for (;;) {
       const watch = new Watch(pool, request, 0, this.#options.signal);
+      watch.needsProgress = true;
       try {
         return { listing: await this.#listBeside(watch), watch };
       } catch (error) {

@@ -18,7 +18,7 @@ import { onAbort, sleep, unlessAborted } from "./waiting.js";
  * @typedef {object} Subscriber
  * @property {(result: Result) => void} receive
  * @property {(error: unknown) => void} fail
- * @property {boolean} isAccepted whether the node has answered its request
+ * @property {number} reportsBefore how many shared reports came before its latest reply
  */
 
 /** How often a healthy node reports progress on each watch. */
@@ -72,14 +72,15 @@ export class WatchPool {
    * @param {Arguments} request
    * @param {(result: Result) => void} receive
    * @param {AbortSignal} signal
+   * @param {boolean} isEager whether it gets each shared report, or only the last before a failure
    */
-  async subscribe(address, request, receive, signal) {
+  async subscribe(address, request, receive, signal, isEager) {
     for (;;) {
       const connection = this.#connectionTo(address);
       const { sharesProgress } = connection;
       try {
         const args = { ...request, shared_progress: sharesProgress };
-        await connection.subscribe(args, receive, signal);
+        await connection.subscribe(args, receive, signal, isEager);
       } catch (error) {
         if (sharesProgress && hasCode(error, "unsupported")) {
           connection.sharesProgress = undefined;
@@ -128,6 +129,11 @@ class Connection {
   users = 0;
   /** @type {Map<number, Subscriber>} */
   #subscribers = new Map();
+  /** @type {Set<number>} The ids of those that need each report. Idle others cost nothing. */
+  #eager = new Set();
+  /** @type {Result} The latest report on all watches. */
+  #report = {};
+  #reports = 0;
   #opening;
   /** @type {unknown} */
   #endReason;
@@ -151,18 +157,21 @@ class Connection {
    * @param {Arguments} request
    * @param {(result: Result) => void} receive
    * @param {AbortSignal} signal
+   * @param {boolean} isEager
    */
-  async subscribe(request, receive, signal) {
+  async subscribe(request, receive, signal, isEager) {
     if (this.users === 0 && !this.isInDoubt) this.#silentMs = 0;
     this.isInDoubt = true;
     this.users += 1;
     let stopListening = () => {};
+    let id = 0;
     try {
       const socket = await unlessAborted(this.#opening, signal);
       if (this.#endReason) throw this.#endReason;
-      const id = this.#send(socket, "watch", { ...request, progress_ms: PROGRESS_MS });
+      id = this.#send(socket, "watch", { ...request, progress_ms: PROGRESS_MS });
       await new Promise((_, fail) => {
-        this.#subscribers.set(id, { receive, fail, isAccepted: false });
+        this.#subscribers.set(id, { receive, fail, reportsBefore: Infinity });
+        if (isEager) this.#eager.add(id);
         stopListening = onAbort(signal, () => {
           if (this.#subscribers.delete(id)) this.#send(socket, "unwatch", { watch: id });
           fail(signal.reason);
@@ -170,6 +179,7 @@ class Connection {
       });
     } finally {
       stopListening();
+      this.#eager.delete(id);
       this.users -= 1;
     }
   }
@@ -182,7 +192,7 @@ class Connection {
     } catch (error) {
       this.#endReason = error;
       socket.close();
-      for (const { fail } of this.#subscribers.values()) fail(error);
+      for (const id of this.#subscribers.keys()) this.#fail(id, error);
     }
   }
 
@@ -199,7 +209,7 @@ class Connection {
       if (result.event) this.#silentMs = 0;
       // The next connection presents the current token. If that is refused too, the watches end.
       if (result.error?.code === "unauthenticated") throw new Error(result.error.message);
-      if (result.event?.all) this.#deliverToAll(result);
+      if (result.event?.all) this.#onSharedReport(result);
       else this.#deliver(id, result);
     }
     if (replies.length === 0 && this.users === 0) throw new Error("the connection is unused");
@@ -213,22 +223,35 @@ class Connection {
   #deliver(id, result) {
     const subscriber = this.#subscribers.get(id);
     if (!subscriber) return;
-    if (result.error) {
-      this.#subscribers.delete(id);
-      return subscriber.fail(errorFrom(result.error));
-    }
-    subscriber.isAccepted = true;
+    if (result.error) return this.#fail(id, errorFrom(result.error));
+    subscriber.reportsBefore = this.#reports;
     subscriber.receive(result);
   }
 
+  /** @param {Result} report */
+  #onSharedReport(report) {
+    this.#report = report;
+    this.#reports += 1;
+    for (const id of this.#eager) this.#passOnReport(id);
+  }
+
   /**
-   * The report says nothing about a watch whose request is still on its way.
-   * @param {Result} report
+   * A report holds for the watches that the node had answered before it.
+   * @param {number} id
    */
-  #deliverToAll(report) {
-    for (const { isAccepted, receive } of this.#subscribers.values()) {
-      if (isAccepted) receive(report);
-    }
+  #passOnReport(id) {
+    const reportsBefore = this.#subscribers.get(id)?.reportsBefore ?? Infinity;
+    if (reportsBefore < this.#reports) this.#deliver(id, this.#report);
+  }
+
+  /**
+   * @param {number} id
+   * @param {unknown} error
+   */
+  #fail(id, error) {
+    this.#passOnReport(id);
+    this.#subscribers.get(id)?.fail(error);
+    this.#subscribers.delete(id);
   }
 
   /**

@@ -42,6 +42,8 @@ export class Watch {
   collector;
   /** When a node last reported changes or progress. */
   confirmedAt = 0;
+  /** Whether its reader waits for progress. Otherwise progress matters only for resuming. */
+  needsProgress = false;
   #pool;
   #route;
   #request;
@@ -184,7 +186,8 @@ export class Watch {
     this.#subscription = new AbortController();
     const request = { ...this.#request, from_revision: this.nextRevision };
     const receive = (/** @type {Result} */ result) => this.#receive(result);
-    return this.#pool.subscribe(address, request, receive, this.#subscription.signal);
+    const { signal } = this.#subscription;
+    return this.#pool.subscribe(address, request, receive, signal, this.needsProgress);
   }
 
   /** @param {Result} result */
