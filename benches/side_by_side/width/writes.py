@@ -168,7 +168,7 @@ ROWS = [
         "txn.steps.python": python_txn,
         "txn.steps.js": js("txn"),
     }),
-    # With so many keys, transactions seldom conflict.
+    # A million keys keep conflicts between the transactions rare.
     *rows(THREE, TASKS, "transaction", {
         "txn.tasks.rust": rust("txn", f"{IN_FLIGHT} --keys=1000000"),
         "txn.tasks.go": go("txn", f"{IN_FLIGHT} --keys=1000000"),
