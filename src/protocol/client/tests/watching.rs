@@ -9,8 +9,8 @@ use crate::client::{Config, Watcher, WatcherAction};
 use crate::types::{Moment, NodeId, StoreId};
 use crate::wire::client::{
     Begin, Decoded, ErrorCode, Event, EventKind, Events, Failure, KeyValue, Limits, Op, OpResult,
-    Requests, Success, Watch, WatchOp, Watched, Welcome, encode_event, encode_reply,
-    encode_watch_answer,
+    Requests, Success, Watch, WatchOp, Watched, Welcome, encode_event, encode_progress,
+    encode_reply, encode_watch_answer,
 };
 
 /// A watcher, and the node that it is connected to.
@@ -21,6 +21,8 @@ struct Rig {
     addresses: Vec<String>,
     /// The start revision of each watch requested on this connection, by id.
     asked: BTreeMap<u64, u64>,
+    /// The caller's watches. Only the first is expected to get events.
+    tokens: Vec<u64>,
     told: Vec<u64>,
     ended: Vec<Failure>,
     /// Whether nodes answer `watch` with `compacted`.
@@ -29,6 +31,8 @@ struct Rig {
     cut_off: &'static str,
     /// The store's number, or 0 if the nodes know none yet.
     store: u64,
+    /// Whether nodes refuse `shared_progress`, as those of 0.8.0 do.
+    is_old: bool,
 }
 
 impl Rig {
@@ -46,11 +50,13 @@ impl Rig {
             now,
             addresses: Vec::new(),
             asked: BTreeMap::new(),
+            tokens: vec![7],
             told: Vec::new(),
             ended: Vec::new(),
             compacted: false,
             cut_off: "",
             store: 0,
+            is_old: false,
         };
         rig.carry_out();
         rig
@@ -66,7 +72,9 @@ impl Rig {
                 }
                 WatcherAction::Disconnect => self.asked.clear(),
                 WatcherAction::Send(message) => self.serve(&message),
-                WatcherAction::Began { token, revision } => assert_eq!((token, revision), (7, 10)),
+                WatcherAction::Began { token, revision } => {
+                    assert!(self.tokens.contains(&token) && revision == 10);
+                }
                 WatcherAction::Told { token, events } => {
                     assert_eq!(token, 7);
                     self.told.push(events.revision);
@@ -98,6 +106,9 @@ impl Rig {
                 Op::Watch(WatchOp::Begin(_)) if self.compacted && !self.is_at(self.cut_off) => {
                     let failure = Failure::new(ErrorCode::Compacted, "gone");
                     Err(Failure { revision: Some(99), ..failure })
+                }
+                Op::Watch(WatchOp::Begin(begin)) if begin.shared_progress && self.is_old => {
+                    Err(Failure::new(ErrorCode::Unsupported, "shared_progress"))
                 }
                 Op::Watch(WatchOp::Begin(Begin { watch, .. })) => {
                     self.asked.insert(request.id, watch.from_revision);
@@ -196,6 +207,33 @@ fn a_quiet_watch_resumes_from_its_last_progress_report() {
     assert_eq!(rig.asked_from(), [501]);
     // A caller that did not ask for progress gets only events.
     assert_eq!(rig.told, [11]);
+}
+
+#[test]
+fn a_shared_report_advances_the_watches_that_the_node_has_answered() {
+    let mut rig = Rig::new();
+    rig.tokens.extend([8, 9]);
+    let from = |from_revision| Watch { from_revision, ..Watch::of(Watched::Prefix("q".into())) };
+    rig.watcher.follow(rig.now, 8, from(5).into());
+    rig.carry_out();
+    rig.watcher.follow(rig.now, 9, from(6).into());
+    assert!(matches!(rig.watcher.poll(), Some(WatcherAction::Send(_))), "never answered");
+    let first = *rig.asked.keys().next().expect("a watch");
+    rig.reply(first, &encode_progress(500, StoreId(0), true));
+    rig.carry_out();
+    rig.watcher.disconnected(rig.now);
+    rig.pass(Duration::from_secs(1));
+    assert_eq!(rig.asked_from(), [501, 501, 6]);
+}
+
+#[test]
+fn a_node_that_refuses_shared_reports_still_serves_the_watch() {
+    let mut rig = Rig::new();
+    rig.is_old = true;
+    rig.watcher.disconnected(rig.now);
+    rig.pass(Duration::from_secs(1));
+    rig.tell(11..13);
+    assert_eq!((rig.told, rig.ended, rig.addresses.len()), (vec![11, 12], vec![], 2));
 }
 
 #[test]

@@ -26,7 +26,7 @@ use super::{Config, Dial};
 use crate::types::{Moment, StoreId};
 use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, NO_RESUMING, Op, RawReply, Replies, Success, WatchOp,
-    decode_event, decode_success, encode_request, store_of_reply,
+    decode_event, decode_success, encode_request, is_shared_report, store_of_reply,
 };
 use watch_state::{Refusals, WatchState, is_final};
 
@@ -117,6 +117,8 @@ pub struct Watcher {
     /// Whether this node has refused a watch that another may serve. The client leaves once all its
     /// watches are answered, so that the watches try each node together, not one watch at a time.
     is_leaving: bool,
+    /// Whether the watches ask this node for shared progress reports, which nodes of 0.8.0 refuse.
+    may_share_progress: bool,
     /// The store's number, once a node has reported it.
     store: StoreId,
     actions: VecDeque<WatcherAction>,
@@ -143,6 +145,7 @@ impl Watcher {
             probed: None,
             blind: None,
             is_leaving: false,
+            may_share_progress: true,
             store: StoreId::UNKNOWN,
             actions: VecDeque::new(),
         }
@@ -310,8 +313,7 @@ impl Watcher {
         let mut out = BytesMut::new();
         for (token, followed) in &mut self.watches {
             if followed.id.is_none() && !followed.paused {
-                followed.id = Some(self.next_id);
-                followed.is_answered = false;
+                followed.request(self.next_id, self.may_share_progress);
                 self.asked.insert(self.next_id, Asked::Watch(*token));
                 let op = Op::Watch(WatchOp::Begin(followed.wanted()));
                 encode_request(&mut out, self.next_id, &op, 0);
@@ -374,6 +376,7 @@ impl Watcher {
         self.probed = None;
         self.blind = None;
         self.is_leaving = false;
+        self.may_share_progress = true;
         for followed in self.watches.values_mut() {
             followed.id = None;
             followed.refusals.before.clear();
@@ -426,17 +429,25 @@ impl Watcher {
     }
 
     fn receive_events(&mut self, token: u64, event: Result<Bytes, Failure>) {
-        match event.map(|event| (store_of_reply(&event), decode_event(&event))) {
-            Ok((store, Ok(events))) => {
-                self.learn_number(store);
-                if let Some(followed) = self.watches.get_mut(&token) {
-                    followed.refusals = Refusals::default();
-                }
-                self.blind = None;
-                self.actions.push_back(WatcherAction::Told { token, events });
-            }
-            Ok((_, Err(_))) | Err(_) => self.depart(),
+        let Ok(event) = event else { return self.depart() };
+        let Ok(events) = decode_event(&event) else { return self.depart() };
+        self.learn_number(store_of_reply(&event));
+        self.blind = None;
+        let is_shared = events.events.is_empty() && is_shared_report(&event);
+        if !is_shared {
+            return self.deliver(token, events);
         }
+        let sharing = self.watches.iter().filter(|(_, followed)| followed.takes_shared_reports());
+        for token in sharing.map(|(token, _)| *token).collect::<Vec<_>>() {
+            self.deliver(token, events.clone());
+        }
+    }
+
+    fn deliver(&mut self, token: u64, events: Events) {
+        if let Some(followed) = self.watches.get_mut(&token) {
+            followed.refusals = Refusals::default();
+        }
+        self.actions.push_back(WatcherAction::Told { token, events });
     }
 
     /// Why a node last refused a watch that is still being tried.
@@ -468,6 +479,12 @@ impl Watcher {
                 return self.route.succeeded();
             }
         };
+        if failure.code == ErrorCode::Unsupported && followed.takes_shared_reports() {
+            self.may_share_progress = false;
+            self.asked.retain(|id, _| Some(*id) != followed.id);
+            followed.id = None;
+            return;
+        }
         if failure.code == ErrorCode::Compacted && failure.revision != Some(NO_RESUMING) {
             let by = &mut followed.refusals.by;
             // A second refusal from one node means that the others have refused or are unreachable.

@@ -54,6 +54,21 @@ impl WatchState {
         self.id.is_some() && !self.is_answered
     }
 
+    /// Records that the watch is requested under this id. It shares the progress reports of its
+    /// connection, unless the caller wants them more often.
+    pub(super) fn request(&mut self, id: u64, may_share_progress: bool) {
+        self.id = Some(id);
+        self.is_answered = false;
+        let is_hurried = (1..PROGRESS_MS).contains(&self.begin.watch.progress_ms);
+        self.begin.shared_progress = may_share_progress && !is_hurried;
+    }
+
+    /// Whether a shared report that arrives now holds for this watch. One that arrives before the
+    /// node's answer does not: the watch may still have to catch up.
+    pub(super) fn takes_shared_reports(&self) -> bool {
+        self.begin.shared_progress && self.id.is_some() && self.is_answered
+    }
+
     /// The request to send to a node.
     pub(super) fn wanted(&self) -> Begin {
         let watch = self.begin.watch.clone();

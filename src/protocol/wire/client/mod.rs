@@ -46,7 +46,8 @@ pub use queue::{
 pub use queue_keys::{QueueKey, QueuePart};
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{
-    Introduction, RawReply, Replies, decode_event, decode_notice, decode_success, store_of_reply,
+    Introduction, RawReply, Replies, decode_event, decode_notice, decode_success, is_shared_report,
+    store_of_reply,
 };
 pub use status::{
     ALARMS, ARCHIVE_LAGS, ArchiveStatus, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS,

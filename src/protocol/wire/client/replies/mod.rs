@@ -197,6 +197,12 @@ pub fn store_of_reply(ok: &[u8]) -> StoreId {
     StoreId(Map(ok).pick(["store"]).and_then(|[store]| uint_or(store, 0)).unwrap_or(0))
 }
 
+/// Whether an `event` map is a progress report for all watches of its connection.
+#[must_use]
+pub fn is_shared_report(event: &[u8]) -> bool {
+    Map(event).pick(["all"]).and_then(|[all]| truth(all)).unwrap_or(false)
+}
+
 /// Decodes an `event` map. Unknown keys are ignored.
 ///
 /// # Errors
