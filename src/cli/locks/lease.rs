@@ -25,7 +25,13 @@ const AT_ONCE: usize = 128;
 /// # Errors
 /// If a request fails. Exit code 1 if there is no such lease.
 pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed> {
-    let client = short_lived::with_session(common).await?;
+    // A session costs two commits, and only writes need one.
+    let client = match command {
+        LeaseCommand::Show { .. } | LeaseCommand::List => short_lived::sessionless(common).await?,
+        LeaseCommand::Grant { .. } | LeaseCommand::Keep { .. } | LeaseCommand::Revoke { .. } => {
+            short_lived::with_session(common).await?
+        }
+    };
     let done = match command {
         LeaseCommand::Grant { ttl } => {
             call_lease(&client, LeaseOp::Grant { lease: 0, ttl_ms: *ttl }).await.and_then(|lease| {
