@@ -1,6 +1,7 @@
 """Single puts and gets, large values and transactions on three nodes, and deleting a prefix."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 import quorate
@@ -168,8 +169,8 @@ ROWS = [
         "txn.steps.python": python_txn,
         "txn.steps.js": js("txn"),
     }),
-    # A million keys keep conflicts between the transactions rare.
-    *rows(THREE, TASKS, "transaction", {
+    # A million keys keep conflicts rare. The store is new, because each run draws the same keys.
+    *rows(replace(THREE, is_shared=False), TASKS, "transaction", {
         "txn.tasks.rust": rust("txn", f"{IN_FLIGHT} --keys=1000000"),
         "txn.tasks.go": go("txn", f"{IN_FLIGHT} --keys=1000000"),
     }),
