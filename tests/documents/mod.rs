@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 use clap::CommandFactory;
 use quorate::cli::args::Cli;
@@ -23,6 +24,33 @@ const ETCD_FLAGS: &str = include_str!("../../docs/from-etcd/flags.md");
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Asserts that `page`, a path from the root, has `text` between `<!-- begin: BLOCK -->` and
+/// `<!-- end: BLOCK -->`. With `QUORATE_REWRITE=1`, writes it there. Empty lines around the text do
+/// not count.
+pub(super) fn generated(page: &str, block: &str, text: &str) {
+    // Tests run side by side, and two of them may rewrite blocks of the same page.
+    static PAGES: Mutex<()> = Mutex::new(());
+    let _only_writer = PAGES.lock().unwrap_or_else(PoisonError::into_inner);
+
+    let path = root().join(page);
+    let whole = std::fs::read_to_string(&path).unwrap();
+    let begin = format!("<!-- begin: {block} -->");
+    let end = format!("<!-- end: {block} -->");
+    let (before, rest) = whole.split_once(&begin).unwrap_or_else(|| panic!("{page} lacks {begin}"));
+    let (shown, after) = rest.split_once(&end).unwrap_or_else(|| panic!("{page} lacks {end}"));
+    let shown = shown.trim_matches('\n');
+    let text = text.trim_matches('\n');
+    if shown == text {
+        return;
+    }
+    let changed = text.lines().zip(shown.lines()).find(|(new, old)| new != old);
+    assert!(
+        std::env::var_os("QUORATE_REWRITE").is_some(),
+        "QUORATE_REWRITE=1 rewrites the block `{block}` of {page}: {changed:?}"
+    );
+    std::fs::write(path, format!("{before}{begin}\n\n{text}\n\n{end}{after}")).unwrap();
 }
 
 /// The path and text of the README and of each page in `docs/`.
