@@ -39,9 +39,9 @@ class Sample:
 class Cost:
     """Microseconds for one unit of work. 0 stands for a side that takes no part."""
 
-    #: The processor time of all nodes.
+    #: The CPU time of all nodes.
     nodes: float
-    #: The processor time of the client.
+    #: The CPU time of the client.
     client: float
     wall: float
 

@@ -129,7 +129,7 @@ class Node:
         return bool(status.get("leader") == status["header"]["member_id"])
 
     def cpu_seconds(self) -> float:
-        """Returns the processor time of the process."""
+        """Returns the CPU time of the process."""
         return cpu_seconds(self.process.pid)
 
     def own_mib(self) -> float:

@@ -17,7 +17,7 @@ SHORT_SECONDS, LONG_SECONDS = 0.25, 0.6
 
 
 def children() -> float:
-    """Returns the processor time of all commands that have ended."""
+    """Returns the CPU time of all commands that have ended."""
     return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
 
 
