@@ -1,4 +1,4 @@
-# The steps of docs/operate/kubernetes*.md.
+# The steps of docs/operate/kubernetes.md.
 
 chart=$project/packaging/kubernetes/chart
 image=localhost/quorate:new

@@ -1,4 +1,4 @@
-# docs/operate/kubernetes.md has the steps for installing, and links to those for scaling and restoring.
+# docs/operate/kubernetes.md has the steps for installing, scaling and restoring.
 
 # The number of pods. Changing it does not change the members: use `quorate member` first.
 size: 3
