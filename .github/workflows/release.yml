@@ -14,7 +14,7 @@ jobs:
       matrix:
         include:
           - { machine: x86_64, command: release }
-          - { machine: aarch64, command: campaigns arm64 }
+          - { machine: aarch64, command: long-checks arm64 }
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:

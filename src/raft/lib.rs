@@ -136,7 +136,7 @@
 //! | priorities | not considered | a leader transfers to a voter of higher priority | elections are unchanged; a failover may be followed by a transfer |
 //! | read lease | dissertation §6.4.1 | optional, off by default | relies on clocks running at similar speeds |
 //! | follower reads | dissertation §6.4 | the follower asks for the index | one more message each way |
-//! | counting a majority | only the leader | distant followers too (`docs/design/raft.md`) | saves a round trip; reads must cover what a follower may have committed |
+//! | counting a majority | only the leader | distant followers too (`src/raft/README.md`) | saves a round trip; reads must cover what a follower may have committed |
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 

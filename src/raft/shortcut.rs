@@ -1,4 +1,4 @@
-//! Lets followers count a majority themselves, which saves a round trip. `docs/design/raft.md` explains
+//! Lets followers count a majority themselves, which saves a round trip. `src/raft/README.md` explains
 //! why this is safe.
 //!
 //! For writes, the leader reports what its disk has, and followers count the copies. They never

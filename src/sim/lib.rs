@@ -1,7 +1,7 @@
 //! Internal to Quorate, with no stable interface: the deterministic simulator.
 //!
 //! It runs a whole cluster in one thread, injects faults and checks the result.
-//! `docs/design/reliability.md` explains how to run it.
+//! `src/sim/README.md` explains how to run it.
 //!
 //! ```text
 //! seed ──► plan ──► world ──► facts ──► observer ──► invariants, coverage, story

@@ -59,7 +59,7 @@ impl Small {
     ];
 
     /// How many of its seeds a campaign runs for each 1,000 seeds of the large simulation.
-    /// `docs/design/reliability.md` has the measured costs behind these numbers.
+    /// `src/sim/README.md` has the measured costs behind these numbers.
     #[must_use]
     pub fn budget(self) -> u64 {
         match self {

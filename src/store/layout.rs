@@ -1,4 +1,4 @@
-//! The one table of the names in a data directory. `docs/design/storage.md` says what the files hold.
+//! The one table of the names in a data directory. `src/store/README.md` says what the files hold.
 //!
 //! A new file needs a row here. Without one, it stays behind when the store is replaced, and keeps
 //! a restore from using the directory of a refused first start.

@@ -27,7 +27,7 @@ pub(crate) fn run(words: &[&str]) -> Result<(), String> {
     if let Some(other) = names.iter().find(|name| !all.contains(name)) {
         return Err(format!("{other:?} is not a parser: choose from {}", all.join(", ")));
     }
-    println!("{:16}{:>12}{:>8}{:>16}", "parser", "inputs", "edges", "processor time");
+    println!("{:16}{:>12}{:>8}{:>16}", "parser", "inputs", "edges", "CPU time");
     let chosen = all.into_iter().filter(|name| names.is_empty() || names.contains(name));
     let faults: Vec<String> = chosen.filter_map(|name| fuzz(name, seconds).err()).collect();
     if faults.is_empty() { Ok(()) } else { Err(faults.join("\n")) }
@@ -36,21 +36,21 @@ pub(crate) fn run(words: &[&str]) -> Result<(), String> {
 /// Prints a row of the table. The inputs that reach new code stay for the next run.
 fn fuzz(name: &str, seconds: f64) -> Result<(), String> {
     let program = format!("QUORATE_PARSER={name} {PROGRAM}");
-    let place = format!("{FOLDER}/{name}");
+    let corpus = format!("{FOLDER}/{name}");
     let has_passed = shell::holds(&format!(
-        "TIMEFORMAT='processor: %0U %0S'; {{ time {program} {LIMITS} -max_total_time={seconds} \
-         -print_final_stats=1 -artifact_prefix={place}- {place}; }} 2>{place}.log"
+        "TIMEFORMAT='cpu-seconds: %0U %0S'; {{ time {program} {LIMITS} -max_total_time={seconds} \
+         -print_final_stats=1 -artifact_prefix={corpus}- {corpus}; }} 2>{corpus}.log"
     ));
-    let log = read(&root().join(format!("{place}.log")))?;
+    let log = read(&root().join(format!("{corpus}.log")))?;
     let after = |label| log.rsplit_once(label).map_or("", |(_, rest)| rest).split_whitespace();
     let inputs = after("number_of_executed_units:").next().unwrap_or("?");
     let edges = after(" cov:").next().unwrap_or("?");
-    let used: u64 = after("processor:").filter_map(|time| time.parse::<u64>().ok()).sum();
+    let used: u64 = after("cpu-seconds:").filter_map(|time| time.parse::<u64>().ok()).sum();
     println!("{name:16}{inputs:>12}{edges:>8}{used:>14} s");
     match after("Test unit written to").next() {
         _ if has_passed => Ok(()),
         Some(input) => Err(format!("{name} has a fault: repeat it with `{program} {input}`")),
-        None => Err(format!("the fuzzer of {name} failed: see {place}.log")),
+        None => Err(format!("the fuzzer of {name} failed: see {corpus}.log")),
     }
 }
 

@@ -13,7 +13,7 @@ mod versions;
 use std::process::ExitCode;
 
 use progress::Progress;
-use steps::{CAMPAIGNS, CI, Step};
+use steps::{CI, LONG_CHECKS, Step};
 
 const USAGE: &str = "\
 Usage: cargo xtask COMMAND
@@ -21,12 +21,12 @@ Usage: cargo xtask COMMAND
   quick [NAME]                  the tests that start no node, or those with NAME in their name
   ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
   release [OPTION] [STEP..]     check and build a release, or resume that on the same commit
-  campaigns [OPTION] [STEP..]   the checks that take hours, or resume them on the same commit
+  long-checks [OPTION] [STEP..] run the checks that take hours, or resume them on the same commit
   bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default) or operations
   fuzz [NAME..] [--minutes N]   fuzz each handwritten parser, by default for 10 minutes
   mutants [OPTION..]            run or resume a round of bugs that cargo-mutants chooses
 
-Options of ci, release and campaigns:
+Options of ci, release and long-checks:
   --all                         also the steps that are not due; a release always runs them
   --list                        print the steps, and what is missing for each; run nothing
   --install                     install what is missing without asking
@@ -56,7 +56,7 @@ fn main() -> ExitCode {
         ["quick", rest @ ..] => quick(rest),
         ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, Passed::Repeat),
         ["release", rest @ ..] => resume(&steps::of_release(), rest),
-        ["campaigns", rest @ ..] => resume(&CAMPAIGNS.iter().collect::<Vec<_>>(), rest),
+        ["long-checks", rest @ ..] => resume(&LONG_CHECKS.iter().collect::<Vec<_>>(), rest),
         ["bench", rest @ ..] => bench(rest),
         ["fuzz", rest @ ..] => fuzz::run(rest),
         ["mutants", rest @ ..] => mutants::run(rest),

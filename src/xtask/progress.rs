@@ -1,4 +1,4 @@
-//! Remembers which steps have passed, so that a release or the campaigns resume where they stopped.
+//! Remembers which steps have passed, so that a release or the long checks can resume.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use crate::shell;
 
 /// Prints a hash of the commit and of all changes to it, except those that the step `hunt` makes.
 const SOURCES: &str = "{ git rev-parse HEAD; \
-                       git diff HEAD -- . ':!docs/design/reliability.*'; \
+                       git diff HEAD -- . ':!docs/design/reliability.*' ':!src/sim/README.md'; \
                        git ls-files --others --exclude-standard; } | git hash-object --stdin";
 
 /// A folder with an empty file for each step that has passed on these sources.

@@ -46,8 +46,9 @@ fn in_two_lanes(steps: &[&'static Step], progress: Option<&Progress>) -> Vec<Fin
             queued.into_iter().map(|step| timed(step, true, progress)).collect()
         });
         let mut finished = Vec::new();
-        for (place, step) in steps.iter().enumerate() {
-            let is_followed = steps[place..].iter().any(|it| !matches!(it.work, Work::Beside(_)));
+        for (position, step) in steps.iter().enumerate() {
+            let is_followed =
+                steps[position..].iter().any(|it| !matches!(it.work, Work::Beside(_)));
             if matches!(step.work, Work::Beside(_)) && is_followed {
                 queue.send(*step).expect("the lane waits for steps");
             } else {

@@ -1,4 +1,4 @@
-//! The steps of CI, a release and the campaigns. Each builds what it uses, so that it can run alone.
+//! The steps of CI, a release and the long checks. Each builds what it uses, so it can run alone.
 
 use crate::prerequisites::{self, Need};
 use crate::versions;
@@ -154,7 +154,7 @@ const SLOW: Step = Step {
     work: Work::Line(".ci/slow"),
 };
 
-/// Runs in place of `slow` when only what is [due](crate::due_steps) runs.
+/// Runs instead of `slow` when only what is [due](crate::due_steps) runs.
 pub(crate) static SLOW_IN_TURNS: Step = Step { work: Work::Line(".ci/slow --in-turns"), ..SLOW };
 
 /// A debug build does without the release's tools.
@@ -247,7 +247,7 @@ static AFTER_CI: [Step; 3] = [
 /// The steps of a release, in their order.
 ///
 /// Each of its two optimized builds ends with a long link on one core. So each runs beside one half
-/// of CI, in the processor time that the tests leave while they wait.
+/// of CI, in the CPU time that the tests leave while they wait.
 pub(crate) fn of_release() -> Vec<&'static Step> {
     let first_beside = CI.iter().position(|step| matches!(step.work, Work::Beside(_)));
     let (first_half, second_half) = CI.split_at(first_beside.unwrap_or(CI.len()));
@@ -256,7 +256,7 @@ pub(crate) fn of_release() -> Vec<&'static Step> {
 }
 
 /// The checks that take too long for a release.
-pub(crate) static CAMPAIGNS: [Step; 9] = [
+pub(crate) static LONG_CHECKS: [Step; 9] = [
     Step {
         name: "macos",
         summary: "the Rust code and its tests pass the type check for macOS",
@@ -389,28 +389,29 @@ mod tests {
         let prompts =
             include_str!("../../README.md").lines().filter_map(|it| it.strip_prefix("$ "));
         let mut commands = prompts.map(|it| it.split(" #").next().unwrap().trim());
-        assert_eq!(line, format!(".ci/timed test {} --no-fail-fast", commands.nth(1).unwrap()));
+        let command = commands.find(|it| it.starts_with("cargo test")).unwrap();
+        assert_eq!(line, format!(".ci/timed test {command} --no-fail-fast"));
     }
 
     #[test]
-    fn the_page_for_contributors_lists_every_step() {
-        let page = include_str!("../../CONTRIBUTING.md");
-        for step in of_release().into_iter().chain(&CAMPAIGNS) {
+    fn the_readme_of_this_crate_lists_every_step() {
+        let page = include_str!("README.md");
+        for step in of_release().into_iter().chain(&LONG_CHECKS) {
             assert!(page.contains(&format!("| `{}` |", step.name)), "{}", step.name);
         }
     }
 
     #[test]
-    fn a_release_has_all_of_ci_and_no_campaign() {
+    fn a_release_has_all_of_ci_and_no_long_check() {
         let is_in_release = |step: &Step| of_release().iter().any(|it| it.name == step.name);
         assert!(CI.iter().all(is_in_release));
-        assert!(!CAMPAIGNS.iter().any(is_in_release));
+        assert!(!LONG_CHECKS.iter().any(is_in_release));
     }
 
     #[test]
-    fn the_scheduled_workflow_runs_every_campaign() {
-        let names: Vec<&str> = CAMPAIGNS.iter().map(|step| step.name).collect();
-        let workflow = include_str!("../../.github/workflows/campaigns.yml");
+    fn the_scheduled_workflow_runs_every_long_check() {
+        let names: Vec<&str> = LONG_CHECKS.iter().map(|step| step.name).collect();
+        let workflow = include_str!("../../.github/workflows/long-checks.yml");
         assert!(workflow.contains(&format!("step: [{}]", names.join(", "))));
     }
 }

@@ -1,4 +1,4 @@
-//! Drives every bound in `docs/design/architecture.md` to its limit on real processes. Excess work must
+//! Drives every bound in `actors/README.md` to its limit on real processes. Excess work must
 //! wait or be refused with a clear error, and memory must stay bounded.
 //!
 //! Memory is counted as the peak of allocated bytes. The allowed growth is a few times the capacity

@@ -1,4 +1,4 @@
-//! Each place where a node must wait before it answers or acts. `docs/design/order.md` lists them.
+//! Each place where a node must wait before it answers or acts. `tests/order/README.md` lists them.
 //!
 //! A test holds the awaited event back, demands silence, releases the event, and demands the answer.
 //! The proxies hold messages, and the shim holds a file's syncs or writes, so the tests cover the

@@ -3,7 +3,7 @@
 //! A seed takes a store, a call of [the grammar](grammar) and a way to send it from [the sweep](sweep), and
 //! draws the call's fields. [Clients](clients) repeat the call at a real [node], which is measured from
 //! outside. A long search also climbs: it changes the cases that came nearest to a find.
-//! CONTRIBUTING.md lists the variables that steer it.
+//! `tests/README.md` lists the variables that steer it.
 //!
 //! It leaves out followers, restarts, TLS, tokens, compressed requests and full disks.
 

@@ -41,11 +41,11 @@ MEMORY = Measure("memory, MiB", 8)
 FILES = Measure("open files", 6)
 THREADS = Measure("threads", 3)
 LOG = Measure("log, MiB", 4)
-# A node reclaims unused space in these files only from 64 MiB on (docs/design/storage.md). The file
+# A node reclaims unused space in these files only from 64 MiB on (src/store/README.md). The file
 # that it is filling takes up to 16 MiB more.
 VALUES = Measure("value files, MiB", 4, limit=64 + 16 + 2 * HISTORY_BYTES / MIB)
 # The checkpoint's file grows in segments of 8 MiB, and has up to six before sled reuses the first
-# (docs/design/storage.md). The node's reserve takes 16 MiB, and its small files less than one.
+# (src/store/README.md). The node's reserve takes 16 MiB, and its small files less than one.
 OTHER_DISK = Measure("other files, MiB", 8, limit=6 * 8 + 16 + 1)
 # The archive has three or four bases, and each holds the history.
 ARCHIVE = Measure("archive, MiB", 4 + HISTORY_BYTES / MIB)

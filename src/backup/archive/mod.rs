@@ -9,7 +9,7 @@
 //!
 //! # The format
 //!
-//! `docs/design/storage.md` describes it. Nodes send bases and logs as they are stored here, so those two
+//! `src/backup/README.md` describes it. Nodes send bases and logs as they are stored here, so those two
 //! encodings are in crates that nodes use.
 //!
 //! | part | defined in |

@@ -1,4 +1,4 @@
-//! I37: a follower that counts a majority itself follows the rules in `docs/design/raft.md`.
+//! I37: a follower that counts a majority itself follows the rules in `src/raft/README.md`.
 //!
 //! A leader offers only an index of its own term, together with its committed voters. A follower
 //! uses the index only if a majority of those voters has replied to a question that was sent after

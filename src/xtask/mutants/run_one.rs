@@ -19,7 +19,7 @@ const SETTINGS: &str = "CARGO_TARGET_DIR=../build CARGO_INCREMENTAL=1 CARGO_TERM
     CARGO_PROFILE_DEV_CODEGEN_UNITS=256 RUST_BACKTRACE=0 \
     PROPTEST_RNG_SEED=1 PROPTEST_MAX_SHRINK_ITERS=0 PROPTEST_DISABLE_FAILURE_PERSISTENCE=1";
 
-/// Together, these take less than a minute of processor time. The first two include small simulations.
+/// Together, these take less than a minute of CPU time. The first two include small simulations.
 const SEEDS: [&str; 3] = ["--seeds 10", "--from 11 --seeds 50", "--small --from 61 --seeds 190"];
 
 const SPECIFICATION: &str = "-p quorate-core-tests --test specification";
@@ -139,7 +139,7 @@ impl MutantRunner {
     }
 }
 
-/// Bounds a program's memory and processor time. A bound on wall time would let a busy machine
+/// Bounds a program's memory and CPU time. A bound on wall time would let a busy machine
 /// catch mutants.
 fn limited(seconds: u32) -> String {
     format!("prlimit --core=0 --data={} --cpu={seconds}:", 4_u64 << 30)

@@ -1,4 +1,4 @@
-//! The generated parts of README.md and docs/design/reliability.md.
+//! The generated parts of the project's README.md, docs/design/reliability.md and src/sim/README.md.
 
 use std::fmt::Write;
 use std::process::ExitCode;
@@ -41,15 +41,13 @@ fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
         newest(ledger).next().map_or("none", |campaign| &campaign.commit),
         score.commit(),
     );
-    let reliability = vec![
-        ("proof", format!("{proof}\n{commits}")),
-        ("survivors", score.survivors()),
-        ("hunt", hunt(ledger)),
-        ("totals", totals(ledger)),
-        ("invariants", claims()),
-        ("tortures", tortures(ledger)),
-    ];
-    vec![("docs/design/reliability.md", reliability), ("README.md", vec![("proof", proof)])]
+    let reliability =
+        vec![("proof", format!("{proof}\n{commits}")), ("tortures", tortures(ledger))];
+    vec![
+        ("docs/design/reliability.md", reliability),
+        ("src/sim/README.md", vec![("invariants", claims()), ("hunt", hunt(ledger))]),
+        ("README.md", vec![("proof", proof)]),
+    ]
 }
 
 /// A page with its parts replaced.
@@ -65,7 +63,7 @@ fn replaced(page: &str, parts: &[Part]) -> Result<String, &'static str> {
     Ok(page)
 }
 
-/// The campaigns of the newest commit. Earlier ones count only in the totals.
+/// The campaigns of the newest commit.
 fn newest(ledger: &Ledger) -> impl Iterator<Item = &Campaign> {
     let commit = ledger.campaigns.last().map(|campaign| &campaign.commit);
     ledger.campaigns.iter().filter(move |campaign| Some(&campaign.commit) == commit)
@@ -112,57 +110,25 @@ fn hunt(ledger: &Ledger) -> String {
     )
 }
 
-/// A column of a table: its title, and its figure for some runs.
-type Column<Run> = (&'static str, fn(&[&Run]) -> u64);
-
-/// A table with one row for the runs of the newest commit, and one for all runs.
-fn table<Run>(runs: &[Run], commit: fn(&Run) -> &String, columns: &[Column<Run>]) -> String {
-    let Some(newest) = runs.last().map(commit) else {
-        return String::from("No run is in the ledger yet.\n");
-    };
-    let row = |name: &str, runs: &[&Run]| {
-        let cells: Vec<String> = columns.iter().map(|(_, figure)| grouped(figure(runs))).collect();
-        format!("| {name} | {} |\n", cells.join(" | "))
-    };
-    let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
-    let all: Vec<&Run> = runs.iter().collect();
-    let recent: Vec<&Run> = runs.iter().filter(|run| commit(run) == newest).collect();
-    format!(
-        "| commits | {} |\n{}|\n{}{}",
-        titles.join(" | "),
-        "|---".repeat(columns.len() + 1),
-        row(&format!("the newest, {newest}"), &recent),
-        row("all", &all),
-    )
-}
-
-fn totals(ledger: &Ledger) -> String {
-    let columns: [Column<Campaign>; 5] = [
-        ("runs", |runs| runs.iter().map(|run| run.runs).sum()),
-        ("cluster-hours", |runs| runs.iter().map(|run| run.virtual_ms).sum::<u64>() / 3_600_000),
-        ("faults", |runs| runs.iter().flat_map(|run| run.faults.values()).sum()),
-        ("calls answered", |runs| runs.iter().map(|run| run.calls).sum()),
-        ("violations", |runs| runs.iter().map(|run| run.violations).sum()),
-    ];
-    table(&ledger.campaigns, |run| &run.commit, &columns)
-}
-
-/// The totals of the torture runs with real processes.
+/// The totals of the torture runs of the newest commit that has any.
 fn tortures(ledger: &Ledger) -> String {
-    let columns: [Column<Torture>; 9] = [
-        ("minutes", |runs| runs.iter().map(|run| run.seconds).sum::<u64>() / 60),
-        ("faults", |runs| runs.iter().flat_map(|run| run.faults.values()).sum()),
-        ("operations", |runs| runs.iter().map(|run| run.operations).sum()),
-        ("unknown", |runs| runs.iter().map(|run| run.unknown).sum()),
-        ("lost", |runs| runs.iter().map(|run| run.lost).sum()),
-        ("doubled", |runs| runs.iter().map(|run| run.doubled).sum()),
-        ("stale", |runs| runs.iter().map(|run| run.stale).sum()),
-        ("longest outage, ms", |runs| {
-            runs.iter().map(|run| run.longest_outage_ms).max().unwrap_or(0)
-        }),
-        ("violations", |runs| runs.iter().map(|run| run.violations).sum()),
-    ];
-    table(&ledger.tortures, |run| &run.commit, &columns)
+    let Some(Torture { commit, .. }) = ledger.tortures.last() else { return String::new() };
+    let runs = || ledger.tortures.iter().filter(|run| run.commit == *commit);
+    let sum = |of: fn(&Torture) -> u64| runs().map(of).sum::<u64>();
+    format!(
+        "At commit {commit}, {} minutes with {} faults and {} operations showed {} lost writes, \
+         {} doubled writes,\n{} stale reads and {} violations. {} operations had an unknown \
+         outcome, and the longest outage took {} ms.",
+        sum(|run| run.seconds) / 60,
+        grouped(sum(|run| run.faults.values().sum())),
+        grouped(sum(|run| run.operations)),
+        sum(|run| run.lost),
+        sum(|run| run.doubled),
+        sum(|run| run.stale),
+        sum(|run| run.violations),
+        grouped(sum(|run| run.unknown)),
+        grouped(runs().map(|run| run.longest_outage_ms).max().unwrap_or(0)),
+    )
 }
 
 /// The invariants, and then the claims that are checked elsewhere.

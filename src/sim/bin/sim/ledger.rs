@@ -39,7 +39,7 @@ const SIMULATED: [&str; 7] =
 pub(crate) fn commit() -> String {
     let git = |args: &[&str]| {
         let mut command = Command::new("git");
-        command.args(args).arg("--").args(SIMULATED).current_dir(project("."));
+        command.args(args).arg("--").args(SIMULATED).arg(":!*.md").current_dir(project("."));
         Some(String::from_utf8_lossy(&command.output().ok()?.stdout).trim().to_owned())
     };
     let hash = git(&["log", "-1", "--format=%h"]).unwrap_or_default();

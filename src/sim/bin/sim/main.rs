@@ -79,7 +79,7 @@ struct Args {
     /// Add the campaign to docs/design/reliability.json
     #[arg(long)]
     ledger: bool,
-    /// Write the generated parts of docs/design/reliability.md and README.md
+    /// Write the generated parts of README.md, docs/design/reliability.md and src/sim/README.md
     #[arg(long)]
     page: bool,
     /// Copy the project's sources into this folder and add the planted bugs

@@ -6,8 +6,6 @@ struct Row {
     seed: String,
     commit: String,
     verdict: String,
-    mutant: String,
-    note: String,
 }
 
 /// The verdicts of one round.
@@ -21,9 +19,9 @@ impl Score {
     fn of(text: &str) -> Self {
         let row = |line: &str| {
             let mut fields = line.split('\t');
-            let [seed, commit, verdict, mutant, note] =
+            let [seed, commit, verdict] =
                 std::array::from_fn(|_| fields.next().unwrap_or_default().to_owned());
-            Row { seed, commit, verdict, mutant, note }
+            Row { seed, commit, verdict }
         };
         let mut rows: Vec<Row> = text.trim_end().lines().skip(1).map(row).collect();
         let newest = rows.last().map(|row| row.seed.clone());
@@ -51,21 +49,6 @@ impl Score {
             caught * 100 / harmful.max(1),
         )
     }
-
-    /// A table of the mutants that were not caught.
-    pub(crate) fn survivors(&self) -> String {
-        let line = |row: &Row| {
-            // The line and the column are right only at the round's commit.
-            let file = row.mutant.split(':').next().unwrap_or_default();
-            let change = row.mutant.split_once(' ').map_or("", |(_, change)| change);
-            let [change, note] = [change, &row.note].map(|text| text.replace('|', "\\|"));
-            let module = file.trim_start_matches("src/").trim_end_matches(".rs").replace('/', "::");
-            let harm = if row.verdict == "harmless" { "none: " } else { "" };
-            format!("| {} | `{change}` | {harm}{note} |\n", module.trim_end_matches("::mod"))
-        };
-        let lines: String = self.0.iter().filter(|row| row.verdict != "caught").map(line).collect();
-        format!("| module | survivor | harm |\n|---|---|---|\n{lines}")
-    }
 }
 
 #[cfg(test)]
@@ -80,9 +63,6 @@ mod tests {
         assert_eq!(score.commit(), "b");
         assert!(
             score.headline().contains("Tests and simulations caught **1 of 2 random bugs (50 %)")
-        );
-        assert!(
-            score.survivors().ends_with("| why |\n| raft::log | `replace \\|` | none: why |\n")
         );
     }
 }

@@ -90,7 +90,7 @@ fn chosen(choice: &str, ledger: &Ledger) -> Result<Vec<String>, String> {
                 Err(format!("no planted bug is named {name:?}: see src/sim/bugs/names/"))
             }
             (_, Some(claim)) if !generate_docs::claim_ids().contains(&claim) => {
-                Err(format!("no claim has the id {claim:?}: see docs/design/reliability.md"))
+                Err(format!("no claim has the id {claim:?}: see src/sim/README.md"))
             }
             _ => Ok(wish.to_owned()),
         };

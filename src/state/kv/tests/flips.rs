@@ -1,5 +1,5 @@
 //! Flips bits that are drawn from all bytes of the history, of the keys, and of the stored records.
-//! `docs/design/storage.md` claims what these tests show.
+//! `src/store/README.md` claims what these tests show.
 
 use quorate_protocol::random::Random;
 use quorate_protocol::types::{ClusterId, Member, Membership, Moment, NodeId};

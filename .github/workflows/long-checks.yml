@@ -1,5 +1,5 @@
 # This workflow passes actionlint, but has not run on a forge yet.
-name: Campaigns
+name: Long checks
 
 on:
   schedule:
@@ -10,10 +10,10 @@ permissions:
   contents: read
 
 concurrency:
-  group: campaigns-${{ github.ref }}
+  group: long-checks-${{ github.ref }}
 
 jobs:
-  campaign:
+  check:
     strategy:
       fail-fast: false
       matrix:
@@ -36,8 +36,8 @@ jobs:
       # The step `arm64` enters a user namespace, where root has no special rights to others' files.
       - name: Let root reach the checkout and the toolchain
         run: chmod o+rx "$HOME"
-      - name: Run the campaign, as root for those that need cgroups or namespaces
+      - name: Run the check, as root for those that need cgroups or namespaces
         run: |
           sudo env "PATH=$PATH" "CARGO_HOME=$HOME/.cargo" "RUSTUP_HOME=$HOME/.rustup" \
             GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory "GIT_CONFIG_VALUE_0=$PWD" \
-            CARGO_INCREMENTAL=0 cargo xtask campaigns --install ${{ matrix.step }}
+            CARGO_INCREMENTAL=0 cargo xtask long-checks --install ${{ matrix.step }}
