@@ -82,8 +82,9 @@ fn config_init_keeps_the_data_directories_of_nodes_that_ran_without_a_file() {
 #[test]
 #[ignore = "needs root and iproute2"]
 fn the_built_in_cluster_is_restored_as_the_manual_says() {
-    let manual = include_str!("../../docs/backups.md");
-    let steps = manual.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
+    let page = include_str!("../../docs/backups/restore.md");
+    let (_, section) = page.split_once("\n## Restore the built-in cluster\n").unwrap();
+    let steps = section.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
     let script = format!(
         "ip link set lo up
         serve() {{ quorate cluster >&2 & until quorate status >&2; do sleep 0.2; done; }}

@@ -1,5 +1,5 @@
-//! Runs the commands of docs/deploying.md, docs/members/, docs/backups/ and docs/incidents/ on
-//! machines made of Linux namespaces.
+//! Runs the commands of docs/deploying.md, docs/operate/members.md, docs/backups/ and
+//! docs/incidents/ on machines made of Linux namespaces.
 
 use std::path::PathBuf;
 use std::process::Command;

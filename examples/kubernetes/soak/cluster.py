@@ -101,7 +101,7 @@ class Cluster(Store):
         self.launch(node, "--join", ",".join(others))
 
     def replace(self, node: Node) -> None:
-        """Replaces a stopped member as docs/members/replace.md says."""
+        """Replaces a stopped member as docs/operate/members.md says."""
         self.command("member", "replace", str(node.number), "--yes")
         self.erase(node)
         self.join(node)

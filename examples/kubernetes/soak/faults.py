@@ -95,7 +95,7 @@ def full_disk(scene: Scene) -> str:
 
 
 def lose_directory(scene: Scene) -> str:
-    """Deletes the files of a running node, and follows docs/incidents/lost-data-directory.md."""
+    """Deletes the files of a running node, and follows docs/incidents/node.md."""
     node = scene.any_node()
     who = scene.describe(node)
     scene.alarms.allow("directory_lost", node)

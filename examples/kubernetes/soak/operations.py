@@ -56,7 +56,7 @@ def transfer(scene: Scene) -> str:
 
 
 def add_and_remove(scene: Scene) -> str:
-    """Adds a fourth voter and removes it, as docs/members/add.md and remove.md say."""
+    """Adds a fourth voter and removes it, as docs/operate/members.md says."""
     cluster = scene.cluster
     guest = cluster.guest
     number = str(guest.number)

@@ -5,14 +5,14 @@ project=$here/../../..
 mkdir "$SCRATCH"/{clone,sections,followed}
 cp -r "$project"/{packaging,docs,LICENSE,CHANGELOG.md,config.toml} "$SCRATCH/clone"
 cd "$SCRATCH/clone"
-# Writes the `sh` blocks of each section to a file named after its heading, or for "Steps" after its page. The stand-in
-# for systemd has no unit for the archiver, which packaging/debian/test-steps starts instead.
-awk 'FNR == 1 { page = FILENAME; sub(/.*\//, "", page) }
-     /^ *```/ { inside = !inside; wanted = $1 == "```sh"; indent = index($0, "`"); next }
-     !inside && /^## / { name = $0 == "## Steps" ? page : substr($0, 4) }
-     inside && wanted && name != "Start the archiver as a service" {
-         print substr($0, indent) > (ENVIRON["SCRATCH"] "/sections/" name)
-     }' docs/deploying.md docs/members/*.md docs/backups/{continuous,restore,recover}.md
+# Writes the `sh` blocks of each section to a file named after its heading. Three sections are left out. The stand-in
+# for systemd has no unit for the archiver, which packaging/debian/test-steps starts instead. tests/backup restores
+# archives, and tests/cli/first_steps.rs restores the built-in cluster.
+awk '/^ *```/ { inside = !inside; wanted = $1 == "```sh"; indent = index($0, "`"); next }
+     !inside && /^## / { name = substr($0, 4) }
+     name ~ /^(Start the archiver as a service|Restore from an archive|Restore the built-in cluster)$/ { next }
+     inside && wanted { print substr($0, indent) > (ENVIRON["SCRATCH"] "/sections/" name) }' \
+    docs/deploying.md docs/operate/members.md docs/backups/{continuous,restore,recover}.md
 for n in 1 2 3 4 5; do machine $n; done
 own_files admin
 
@@ -79,16 +79,16 @@ sed -i 's/$/ \& archiver=$!/' "$SCRATCH/sections/Start the archiver without syst
 sed -i 's/^/eventually /' "$SCRATCH/sections/Check that the archive works"
 follow "Start the archiver without systemd"
 follow "Check that the archive works"
-follow add.md
+follow "Add a member"
 voters_up 4
-follow remove.md
+follow "Remove a member"
 prints "3 nodes" quorate config check
 
 # The service manager restarts the node before the operator arrives.
 lose_disk db2
 ssh db2 systemctl start quorate
 eventually prints "member replace" quorate doctor
-follow replace.md
+follow "Replace a member"
 voters_up 3
 
 follow "Renew the certificates"
@@ -102,7 +102,7 @@ for n in 1 2 3 5; do ssh db$n "$new_address"; done
 ssh db1 systemctl restart quorate
 voters_up 3
 
-follow move.md
+follow "Move a member"
 voters_up 3
 prints db5:7201 quorate members
 touch "$SCRATCH/stop"
@@ -114,10 +114,10 @@ wait $archiver
 quorate backup forget
 
 # Node 3 is now on db5, so a reader would use that name.
-sed -i s/db3/db5/g "$SCRATCH/sections/restore.md"
+sed -i s/db3/db5/g "$SCRATCH/sections/Restore a backup file"
 /etc/cron.daily/quorate-backup
 quorate put greeting later
-follow restore.md
+follow "Restore a backup file"
 [ "$(quorate get greeting)" = hello ]
 
 quorate put greeting rescued
@@ -125,8 +125,8 @@ eventually prints rescued quorate --endpoints db1:7101 get --consistency stale g
 lose_disk db2
 lose_disk db5
 eventually prints "quorate recover" quorate doctor
-follow recover.md
-follow restore.md
+follow "Make a backup from the disk"
+follow "Restore a backup file"
 [ "$(quorate get greeting)" = rescued ]
 [ "$(quorate --token-file app.token get app/count)" = "$count" ]
 
