@@ -1,4 +1,4 @@
-//! Divides a node's memory. docs/operate/memory.md shows this table with figures.
+//! Divides a node's memory. actors/budget/README.md shows this table with figures.
 
 use quorate_core::capacity::Capacity;
 

@@ -14,12 +14,14 @@ use crate::quorate;
 
 mod commands;
 mod deploying;
+mod limits;
 mod links;
+mod monitoring;
 mod proxy;
 mod readme;
 mod recipes;
 
-/// `quorate etcd` parses its flags itself. Another test compares this page with the flags it knows.
+/// `quorate etcd` parses its flags itself. The pages may use those that this page shows.
 const ETCD_FLAGS: &str = include_str!("../../docs/from-etcd/flags.md");
 
 fn root() -> &'static Path {
@@ -149,6 +151,12 @@ fn every_test_benchmark_and_example_on_the_pages_exists() {
     assert!(count > 10, "only {count} commands were found");
 }
 
+/// A page's text from a heading of the second level to the next one.
+fn section<'a>(page: &'a str, heading: &str) -> &'a str {
+    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
+    rest.split("\n## ").next().unwrap()
+}
+
 /// The commands in a page's `console` blocks, in order and without comments.
 fn blocks(text: &str) -> Vec<String> {
     let blocks = text.split("```console\n").skip(1).map(|rest| rest.split("```").next().unwrap());
@@ -194,7 +202,9 @@ async fn the_operators_commands_work_in_their_order() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     run(&cluster, "quorate put greeting hello && ln -s . data");
-    let mut commands = blocks(include_str!("../../docs/backups/single.md"));
+    let backups = include_str!("../../docs/backups.md");
+    let mut commands = blocks(section(backups, "Save a backup"));
+    commands.extend(blocks(section(backups, "Test a restore")));
     commands.extend(blocks(include_str!("../../docs/backups/recover.md")));
     assert!(commands.len() >= 5, "{commands:?}");
     for command in commands {

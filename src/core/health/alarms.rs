@@ -1,5 +1,5 @@
 //! The table of alarms: when a node raises each, and what its operator reads. The status, the
-//! metrics, the commands and the web UI all follow it.
+//! metrics, the commands, the web UI and the manual all follow it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,6 +53,10 @@ pub struct AlarmInputs<'a> {
 /// One alarm. It is raised if `is_raised` holds or `cause` has a text.
 struct Alarm {
     name: &'static str,
+    /// What the alarm means, for the manual.
+    meaning: &'static str,
+    /// What a leader with this alarm does, for the manual. [`Findings::trouble`] and Raft decide it.
+    leader: &'static str,
     /// Whether the node serves nobody meanwhile.
     disables: bool,
     /// Raises the alarm without a text. The reader of the status gets the text from `explain`.
@@ -64,12 +68,22 @@ struct Alarm {
 
 impl Alarm {
     const fn named(name: &'static str) -> Self {
-        Self { name, disables: false, is_raised: |_| false, explain: |_| None, cause: |_| None }
+        Self {
+            name,
+            meaning: "",
+            leader: "stays",
+            disables: false,
+            is_raised: |_| false,
+            explain: |_| None,
+            cause: |_| None,
+        }
     }
 }
 
 const TABLE: [Alarm; 22] = [
     Alarm {
+        meaning: "Less than `storage.min_free_bytes` is free, or few inodes are",
+        leader: "steps aside",
         is_raised: |it| it.lacks_bytes,
         explain: low_space,
         cause: |it| {
@@ -81,8 +95,13 @@ const TABLE: [Alarm; 22] = [
         ..Alarm::named(LOW_SPACE)
     },
     // The function `quota` explains this alarm, and warns before it is raised.
-    Alarm { is_raised: |it| it.is_full, ..Alarm::named(QUOTA_REACHED) },
     Alarm {
+        meaning: "The data has reached its quota",
+        is_raised: |it| it.is_full,
+        ..Alarm::named(QUOTA_REACHED)
+    },
+    Alarm {
+        meaning: "The node has nearly used up its memory, so the store is full",
         cause: |it| {
             it.findings.low_memory_of.map(|limit| format!(
                 "has nearly used up its {} of memory, so writes that add data are refused: give it \
@@ -93,6 +112,8 @@ const TABLE: [Alarm; 22] = [
         ..Alarm::named(LOW_MEMORY)
     },
     Alarm {
+        meaning: "The disk has not responded for a second",
+        leader: "steps down",
         disables: true,
         // A node that has lost its data directory holds writes back on purpose: its disk does not
         // hang.
@@ -101,6 +122,8 @@ const TABLE: [Alarm; 22] = [
         ..Alarm::named(DISK_HANGS)
     },
     Alarm {
+        meaning: "The node has lost its checkpoint, and waits for a snapshot",
+        leader: "cannot lead",
         disables: true,
         is_raised: |it| it.raft.lacks_state && it.findings.directory.is_none(),
         explain: |status| {
@@ -115,8 +138,14 @@ const TABLE: [Alarm; 22] = [
         },
         ..Alarm::named(LACKS_STATE)
     },
-    Alarm { cause: |it| it.findings.values.clone(), ..Alarm::named(VALUES_DAMAGED) },
     Alarm {
+        meaning: "A file of large values is damaged, or the history lacks old values",
+        leader: "steps aside",
+        cause: |it| it.findings.values.clone(),
+        ..Alarm::named(VALUES_DAMAGED)
+    },
+    Alarm {
+        meaning: "A certificate of the node's chain expires soon",
         is_raised: |it| it.certificate_ends,
         explain: |Status { node, .. }| {
             Some(format!(
@@ -126,8 +155,15 @@ const TABLE: [Alarm; 22] = [
         },
         ..Alarm::named(CERTIFICATE_ENDS)
     },
-    Alarm { cause: |it| differing_clocks(&it.findings.clocks), ..Alarm::named(CLOCKS_DIFFER) },
     Alarm {
+        meaning: "The node's wall clock and a peer's differ by over a second",
+        cause: |it| differing_clocks(&it.findings.clocks),
+        ..Alarm::named(CLOCKS_DIFFER)
+    },
+    Alarm {
+        meaning: "Five syncs in a row each took over `log.slow_sync_ms`, and two seconds in \
+                  total",
+        leader: "steps aside",
         cause: |it| {
             let text = "has a slow disk, whose syncs take over log.slow_sync_ms: check what else \
                         uses that disk";
@@ -136,6 +172,9 @@ const TABLE: [Alarm; 22] = [
         ..Alarm::named(SLOW_DISK)
     },
     Alarm {
+        meaning: "The data directory, or a file of its log or checkpoint, is deleted, replaced, \
+                  unmounted or read-only",
+        leader: "steps down",
         disables: true,
         cause: |it| {
             it.findings.directory.as_ref().map(|why| format!(
@@ -147,6 +186,10 @@ const TABLE: [Alarm; 22] = [
         ..Alarm::named(DIRECTORY_LOST)
     },
     Alarm {
+        meaning: "A restart would fail: the configuration or certificates are unusable, the log \
+                  is damaged, a start would move the data aside, the host name resolves to \
+                  loopback, or peers would refuse the certificates",
+        leader: "steps aside",
         cause: |it| {
             if let Some(why) = it.findings.restart.as_ref().or(it.findings.loopback.as_ref()) {
                 return Some(format!("would not come back after a restart: {why}"));
@@ -160,14 +203,21 @@ const TABLE: [Alarm; 22] = [
         ..Alarm::named(CANNOT_RESTART)
     },
     Alarm {
+        meaning: "Three new connections to a connected peer have failed. The fault may be at \
+                  either end",
         cause: |it| {
             let (peer, why) = it.findings.unreachable.first_key_value()?;
             Some(format!("is connected to n{peer}, but could not connect again: {why}"))
         },
         ..Alarm::named(CANNOT_RECONNECT)
     },
-    Alarm { cause: not_members, ..Alarm::named(NOT_MEMBERS) },
     Alarm {
+        meaning: "The configuration lists nodes that are not members",
+        cause: not_members,
+        ..Alarm::named(NOT_MEMBERS)
+    },
+    Alarm {
+        meaning: "Two processes have been connected as one member for some seconds",
         cause: |it| {
             it.duplicate.as_ref().map(|(peer, [first, second])| {
                 format!(
@@ -179,21 +229,55 @@ const TABLE: [Alarm; 22] = [
         },
         ..Alarm::named(DUPLICATE_MEMBER)
     },
-    Alarm { cause: |it| it.findings.archives.cause(it.unix_ms), ..Alarm::named(ARCHIVE_LAGS) },
     Alarm {
+        meaning: "An archive lacks the writes of the last minute, or of six times `--within`",
+        cause: |it| it.findings.archives.cause(it.unix_ms),
+        ..Alarm::named(ARCHIVE_LAGS)
+    },
+    Alarm {
+        meaning: "A thread that serves requests is stuck",
+        leader: "steps aside",
         disables: true,
         cause: |it| it.stuck.as_ref().filter(|it| it.loss > Loss::Upkeep).map(Stuck::cause),
         ..Alarm::named(THREAD_STUCK)
     },
     Alarm {
+        meaning: "Only background threads are stuck, so the node still serves",
+        leader: "steps aside",
         cause: |it| it.stuck.as_ref().filter(|it| it.loss == Loss::Upkeep).map(Stuck::cause),
         ..Alarm::named(UPKEEP_STUCK)
     },
-    Alarm { disables: true, cause: corruption::wrong, ..Alarm::named(STATE_WRONG) },
-    Alarm { cause: corruption::replaced, ..Alarm::named(STATE_REPLACED) },
-    Alarm { cause: corruption::differ, ..Alarm::named(STATES_DIFFER) },
-    Alarm { cause: corruption::damaged, ..Alarm::named(DAMAGE_FOUND) },
-    Alarm { cause: |it| it.findings.greed.clone(), ..Alarm::named(GREEDY_CLIENT) },
+    Alarm {
+        meaning: "The node has found its state wrong, and serves nobody",
+        leader: "steps down",
+        disables: true,
+        cause: corruption::wrong,
+        ..Alarm::named(STATE_WRONG)
+    },
+    Alarm {
+        meaning: "The node has replaced a wrong or damaged state. The alarm lasts until you \
+                  delete `quarantine.toml`",
+        cause: corruption::replaced,
+        ..Alarm::named(STATE_REPLACED)
+    },
+    Alarm {
+        meaning: "The node's state differs from a peer's, and no majority shows which is wrong",
+        cause: corruption::differ,
+        ..Alarm::named(STATES_DIFFER)
+    },
+    Alarm {
+        meaning: "The node has found damage in its checkpoint or its memory, and is repairing \
+                  it",
+        leader: "steps aside",
+        cause: corruption::damaged,
+        ..Alarm::named(DAMAGE_FOUND)
+    },
+    Alarm {
+        meaning: "One token or user holds most of a resource or shortens the history, or the \
+                  node has just closed connections to free memory",
+        cause: |it| it.findings.greed.clone(),
+        ..Alarm::named(GREEDY_CLIENT)
+    },
 ];
 
 impl AlarmInputs<'_> {
@@ -210,6 +294,11 @@ impl AlarmInputs<'_> {
         let plain = TABLE.iter().filter(|it| (it.is_raised)(self) && !causes.contains_key(it.name));
         plain.map(|it| it.name.to_owned()).chain(causes.keys().cloned()).collect()
     }
+}
+
+/// The manual's row for each alarm: its name, its meaning, and what a leader with it does.
+pub fn documented_alarms() -> impl Iterator<Item = [&'static str; 3]> {
+    TABLE.into_iter().map(|it| [it.name, it.meaning, it.leader])
 }
 
 /// Whether a node with this alarm serves nobody.

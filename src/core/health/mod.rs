@@ -35,7 +35,7 @@ pub mod stuck_threads;
 mod tests;
 
 pub use advice::{Advice, Loss, Otherwise, Source, end_of_copy};
-pub use alarms::{AlarmInputs, alarms, disables_node, explained};
+pub use alarms::{AlarmInputs, alarms, disables_node, documented_alarms, explained};
 pub use archives::{ArchiveReport, Archives};
 pub use clock_skew::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
 pub use cluster_alarms::{all_alarms, half_applied_settings, lesser_alarms, memory_alarm};

@@ -29,7 +29,7 @@ fn the_default_limits_fit_in_nine_tenths_of_the_memory() {
 
 #[test]
 fn the_manual_has_the_table() {
-    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/memory.md");
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../actors/budget/README.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     for (row, (name, _)) in table(&config(256, "")).rows().into_iter().enumerate() {
         let cells = SIZES.map(|size| (table(&config(size, "")).rows()[row].1 / MIB).to_string());

@@ -1,4 +1,4 @@
-//! etcd's series about calls. `node_series.rs` has the others, and docs/monitoring.md lists all.
+//! etcd's series about calls. `node_series.rs` has the others. docs/reference/metrics.md lists all.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;

@@ -1,5 +1,5 @@
 //! etcd's series about a member, its store and its peers, as far as they have a true value here.
-//! docs/monitoring.md lists them, and those that are absent.
+//! docs/reference/metrics.md lists them, and those that are absent.
 
 use std::fmt;
 

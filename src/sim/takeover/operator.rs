@@ -1,4 +1,4 @@
-//! Takes random steps, and then follows `docs/from-etcd/takeover.md` or `docs/backups/etcd-flags.md`.
+//! Takes random steps, and then follows `docs/from-etcd/takeover.md` or `docs/from-etcd/flags.md`.
 
 use quorate_protocol::types::ClusterId;
 
@@ -44,7 +44,7 @@ pub(super) struct Operator {
 
 impl Operator {
     pub(super) fn new(mut chance: Chance) -> Self {
-        let etcd = Etcd::founded((1 << chance.pick(&[1, 2, 3, 3, 3, 3, 4, 5])) - 1);
+        let etcd = Etcd::bootstrapped((1 << chance.pick(&[1, 2, 3, 3, 3, 3, 4, 5])) - 1);
         let world = World { chance, etcd, hosts: Default::default(), cut_off: 0, now_ms: 0 };
         Self { world, snapshot: 0, restore: None, retired: Vec::new(), steps: Vec::new() }
     }

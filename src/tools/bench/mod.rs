@@ -2,7 +2,7 @@
 //!
 //! `load` runs a closed or open loop of the requests defined by `workload`, `keys` and `schedule`.
 //! `measurements` has the figures. `report` formats them with the machine's baseline (`hardware_probe`)
-//! and the nodes' resource use (`node_usage`). `docs/operate/sizing.md` explains the output. Range
+//! and the nodes' resource use (`node_usage`). `README.md` explains the output. Range
 //! operations and load from several machines are not supported.
 
 mod compare;

@@ -1,4 +1,4 @@
-//! etcd's spellings and precedence, and the table in the manual.
+//! etcd's spellings and precedence, and the table in the README.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -233,7 +233,7 @@ fn discovery_is_refused_only_without_data() {
 }
 
 #[test]
-fn founders_agree_on_their_cluster_in_whatever_order_they_list_it() {
+fn bootstrap_members_agree_on_their_cluster_in_whatever_order_they_list_it() {
     let id = |name: &str, list: &str, token: &str| {
         let line = format!(
             "--name {name} --initial-cluster {list} --initial-cluster-token {token} --listen-client-urls http://{name}:1"
@@ -254,7 +254,7 @@ fn the_manual_has_the_table() {
         let names: Vec<String> = flags.iter().map(|(name, _)| format!("`{name}`")).collect();
         table += &format!("| {} | {}{text} |\n", names.join(", "), support.prefix());
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/from-etcd/flags.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/etcd_launcher/README.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (before, rest) = page.split_once("| flags | here |").unwrap();
     let wanted = format!("{before}{table}\n{}", rest.split_once("\n\n").unwrap().1);

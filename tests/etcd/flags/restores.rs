@@ -1,5 +1,5 @@
 //! Restores of a cluster that has grown as kubeadm grows it, by the steps in
-//! docs/backups/etcd-flags.md.
+//! docs/from-etcd/flags.md.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -76,7 +76,8 @@ impl Host {
 
 /// The manual's steps with the saved file, and with the flags.
 fn manual() -> [String; 2] {
-    let page = include_str!("../../../docs/backups/etcd-flags.md");
+    let page = include_str!("../../../docs/from-etcd/flags.md");
+    let (_, page) = page.split_once("## Restore a backup").unwrap();
     let blocks: Vec<&str> = page.split("```").filter_map(|it| it.strip_prefix("sh\n")).collect();
     [0, 1].map(|at| blocks[at].replace("/var/lib/etcd", "data"))
 }

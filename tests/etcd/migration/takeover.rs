@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::etcd::restore_tool;
 use super::hosts::Binary::{Etcd, Quorate};
-use super::hosts::{Host, WHOLE, founders, restore, serve, stop, wait_for_members};
+use super::hosts::{Host, WHOLE, bootstrap_members, restore, serve, stop, wait_for_members};
 use super::{add_users, assert_same, contents, everything, fill, log_in};
 use crate::etcd::{b64, quorate};
 
@@ -16,7 +16,7 @@ use crate::etcd::{b64, quorate};
 const LATE_COMMITS: &str = "--backend-batch-interval 1h";
 
 fn etcd(size: usize, more: &str) -> Vec<Host> {
-    let mut hosts = founders(size, more);
+    let mut hosts = bootstrap_members(size, more);
     serve(&mut hosts, Etcd);
     hosts[0].create("first");
     hosts
@@ -24,8 +24,8 @@ fn etcd(size: usize, more: &str) -> Vec<Host> {
 
 /// The manual's commands that undo a takeover.
 fn undo() -> String {
-    let (_, page) =
-        include_str!("../../../docs/from-etcd/undo-takeover.md").split_once("## Steps").unwrap();
+    let page = include_str!("../../../docs/from-etcd/takeover.md");
+    let (_, page) = page.split_once("## Undo a takeover").unwrap();
     page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap().replace("/var/lib/etcd", "data")
 }
 
@@ -158,7 +158,7 @@ fn a_host_that_was_restored_alone_refuses_if_an_earlier_one_lists_it() {
     let snapshot = source[0].path("saved.db");
     source[0].save(&snapshot);
     source[0].kill();
-    let mut hosts = founders(2, "");
+    let mut hosts = bootstrap_members(2, "");
     hosts[0].initial.clear();
     let restore = |host: &Host| {
         let (tool, file) = (restore_tool(), snapshot.display());
@@ -243,7 +243,7 @@ fn a_rolling_update_can_stall_and_go_back_and_a_member_that_lags_gets_the_newest
 
 #[test]
 #[ignore = "needs etcd"]
-fn emptied_members_found_no_cluster_beside_etcds_data() {
+fn emptied_members_bootstrap_no_cluster_beside_etcds_data() {
     let mut hosts = etcd(3, "--peer-auto-tls");
     let alone = &mut hosts[0];
     let listed = std::mem::take(&mut alone.initial);
@@ -253,7 +253,7 @@ fn emptied_members_found_no_cluster_beside_etcds_data() {
         alone.start(Quorate);
         !alone.serves()
     });
-    alone.refuses("founded it again");
+    alone.refuses("bootstrapped it again");
     alone.shell("rm -r data");
     alone.initial = listed;
     for is_etcd_down in [false, true] {
@@ -278,7 +278,7 @@ fn restored_members_need_the_same_snapshot_and_a_majority() {
     source[0].create("second");
     source[0].save(&new);
     source[0].kill();
-    let mut hosts = founders(3, "");
+    let mut hosts = bootstrap_members(3, "");
     hosts.iter_mut().for_each(|host| host.initial.clear());
     restore(&mut hosts, &[&old, &new], WHOLE);
     hosts[..2].iter_mut().for_each(|host| host.start(Quorate));
@@ -338,7 +338,7 @@ fn an_empty_first_member_stops_when_a_member_with_etcds_files_starts() {
         hosts[0].shell("rm -r data");
         serve(&mut hosts[..1], Quorate);
         hosts[1].start(binary);
-        hosts[0].refuses("founded it again");
+        hosts[0].refuses("bootstrapped it again");
     }
 }
 

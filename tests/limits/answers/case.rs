@@ -30,7 +30,7 @@ const OLD_TRANSACTIONS: usize = 16 * MIB;
 const MOST_CHARGED: usize = MEMORY / 4 * 3;
 /// The limit of the replies that sessions keep: an eighth of the quota.
 const KEPT_REPLIES: usize = 10 * MIB;
-/// The rows of the log and of a checkpoint in docs/operate/memory.md.
+/// The rows of the log and of a checkpoint in actors/budget/README.md.
 const LOG_AND_CHECKPOINT: usize = (16 + 34) * MIB;
 /// A client needs a socket for each request by HTTP/1.1, and all must fit in 1,024 open files.
 const MOST_REQUESTS: usize = 600;

@@ -19,7 +19,6 @@ const ALERT_TESTS: &str = concat!(
     include_str!("../../../packaging/monitoring/long_alerts_test.yml")
 );
 const DASHBOARD: &str = include_str!("../../../packaging/monitoring/dashboard.json");
-const PAGE: &str = include_str!("../../../docs/monitoring.md");
 const ETCD_PUT: &[u8] = br#"{"key": "YQ==", "value": "YQ=="}"#;
 
 fn metrics(cluster: &Cluster, id: u64) -> String {
@@ -51,11 +50,9 @@ fn promtool(args: &str) -> Command {
 }
 
 #[test]
-fn each_alert_has_a_paragraph_and_is_tested_firing_and_silent() {
+fn each_alert_is_tested_firing_and_silent() {
     for rule in ALERTS.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();
-        assert!(rule.contains(&format!("/monitoring.md#{}'", name.to_lowercase())), "{name}");
-        assert!(PAGE.contains(&format!("\n### {name}\n")), "{name} has no paragraph");
         let severity = rule.split_once("severity: ").unwrap().1.split_once('}').unwrap().0;
         for expected in ["exp_samples: []", &format!("severity=\"{severity}\"")] {
             let mut cases = ALERT_TESTS.split("- name: '").filter(|case| case.starts_with(name));
@@ -110,7 +107,9 @@ async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
         exported.extend(["quorate_disk_free_inodes", "quorate_disk_min_free_inodes"]);
     }
     serde_json::from_str::<Value>(DASHBOARD).unwrap();
-    for file in [ALERTS, DASHBOARD] {
+    // An alert's advice names this metric, which appears only with the first error.
+    let alerts = ALERTS.replace("`quorate_client_errors_total`", "");
+    for file in [alerts.as_str(), DASHBOARD] {
         assert_eq!(&metric_names(file) - &exported, BTreeSet::new());
     }
 }
