@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Retries a write through a failover, with only a websocket and a MessagePack library.
 
-`Session` is a client for one write at a time; docs/reference/protocol.md has the rules for a
+`Session` is a client for one write at a time; clients/README.md has the rules for a
 complete one. The example starts its own three nodes, from the file that QUORATE_BINARY names or
 from `quorate`.
 """

@@ -11,7 +11,8 @@
 //!    Mark the row as `agreed` if all members need the same value: `doctor` then compares it.
 //! 2. Pass the value to the actors or to Raft in `src/node/settings.rs`. Nothing warns about an
 //!    unused field.
-//! 3. Run `QUORATE_REWRITE=1 cargo xtask quick` to update config.toml.
+//! 3. Run `QUORATE_REWRITE=1 cargo xtask quick` to update config.toml. A key in `[limits]` also
+//!    needs a row in `tests/documents/limits.rs`.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

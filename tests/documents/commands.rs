@@ -61,15 +61,20 @@ fn lists(text: &str) -> Vec<(String, Vec<Entry>)> {
     lists
 }
 
-fn cell(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|")
+fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Whether an argument's meaning, such as "The queue's name", adds nothing to the usage line.
+fn is_obvious(meaning: &str) -> bool {
+    meaning.split_whitespace().count() <= 3
 }
 
 /// The generated part of the page.
 #[derive(Default)]
 struct Reference {
     text: String,
-    /// For each option's row, the first command that has it. Later ones refer to that command.
+    /// For each option and its meaning, the first command that has it. Later ones only name it.
     explained: BTreeMap<Entry, String>,
 }
 
@@ -87,10 +92,8 @@ impl Reference {
     }
 
     fn common_options(&mut self, options: &[Entry]) {
-        self.text.push_str("\n## Common options\n\n| option | meaning |\n|---|---|\n");
-        for (name, meaning) in options {
-            self.row(name, meaning);
-        }
+        self.text.push_str("\n## Common options\n\n");
+        self.text.extend(options.iter().map(|(name, meaning)| item(name, meaning)));
     }
 
     fn group(&mut self, heading: &str, commands: &[Entry]) {
@@ -101,38 +104,55 @@ impl Reference {
         }
     }
 
-    /// Adds one table for the command, and one for each of its subcommands.
+    /// Describes the command, and each of its subcommands.
     fn command(&mut self, path: &[&str]) {
         let help = Help::of(path);
-        self.text.push('\n');
-        self.row(&help.usage, &help.about);
-        self.text.push_str("|---|---|\n");
-        for (name, meaning) in help.entries("Arguments") {
-            self.row(name, meaning);
+        let subcommands = help.entries("Commands");
+        let is_only_a_group = !subcommands.is_empty() && help.usage.ends_with("<COMMAND>");
+        if !is_only_a_group {
+            let heading = format!("\n`{}`: {}\n", one_line(&help.usage), one_line(&help.about));
+            self.text.push_str(&heading);
         }
-        for (name, meaning) in help.entries("Options") {
-            self.option(&path.join(" "), name, meaning);
+        let arguments = help.entries("Arguments").into_iter().filter(|entry| !is_obvious(&entry.1));
+        let mut list: String = arguments.map(|(name, meaning)| item(name, meaning)).collect();
+        list.push_str(&self.options(&path.join(" "), &help.entries("Options")));
+        if !list.is_empty() {
+            self.text.extend(["\n", list.as_str()]);
         }
-        for (name, _) in help.entries("Commands") {
+        for (name, _) in subcommands {
             let mut inner = path.to_vec();
             inner.push(name);
             self.command(&inner);
         }
     }
 
-    fn option(&mut self, command: &str, name: &str, meaning: &str) {
-        let first = self.explained.entry((cell(name), cell(meaning)));
-        let first = first.or_insert_with(|| command.to_owned()).clone();
-        if first == command {
-            self.row(name, meaning);
-        } else {
-            self.row(name, &format!("as for `{first}`"));
+    /// One item for each new option, and one for all options that an earlier command has explained.
+    fn options(&mut self, command: &str, options: &[&Entry]) -> String {
+        let mut list = String::new();
+        let mut repeated: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (name, meaning) in options.iter().copied() {
+            let first = self.explained.entry((one_line(name), one_line(meaning)));
+            let first = first.or_insert_with(|| command.to_owned());
+            if first.as_str() == command {
+                list.push_str(&item(name, meaning));
+            } else {
+                let flag = name.split_whitespace().find(|word| word.starts_with("--")).unwrap();
+                repeated.entry(first.clone()).or_default().push(format!("`{flag}`"));
+            }
         }
+        if !repeated.is_empty() {
+            let groups: Vec<String> = repeated
+                .iter()
+                .map(|(first, flags)| format!("{} (see `{first}`)", flags.join(", ")))
+                .collect();
+            list.extend(["* ", groups.join("; ").as_str(), "\n"]);
+        }
+        list
     }
+}
 
-    fn row(&mut self, name: &str, meaning: &str) {
-        self.text.extend(["| `", cell(name).as_str(), "` | ", cell(meaning).as_str(), " |\n"]);
-    }
+fn item(name: &str, meaning: &str) -> String {
+    format!("* `{}`: {}\n", one_line(name), one_line(meaning))
 }
 
 #[test]

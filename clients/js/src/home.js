@@ -1,7 +1,7 @@
 // Keeps a client with its cluster, although an address may lead to a node of another.
 //
 // The cluster's name is given, or else it is the name on which the listed nodes agree. It never
-// changes. The rules are those of docs/reference/protocol.md, "Clusters".
+// changes. The rules are those of clients/README.md, "Check the cluster".
 
 import { encode } from "./encode.js";
 import { KnownStore, OTHER_STORE } from "./known-store.js";

@@ -1,7 +1,7 @@
 """Keeps a client with its cluster, although an address may lead to a node of another.
 
 The cluster's name is given, or else it is the name on which the listed nodes agree. It never
-changes. The rules are those of docs/reference/protocol.md, "Clusters".
+changes. The rules are those of clients/README.md, "Check the cluster".
 """
 
 from __future__ import annotations

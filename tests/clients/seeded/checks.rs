@@ -1,4 +1,4 @@
-//! Judges a client by the rules in docs/reference/protocol.md. A wrong result is always a violation. A failure
+//! Judges a client by the rules in clients/README.md. A wrong result is always a violation. A failure
 //! is one only if fresh connections were served well enough at that time.
 
 use std::time::{Duration, Instant};
