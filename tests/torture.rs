@@ -267,7 +267,7 @@ fn plan() -> Plan {
     }
 }
 
-/// Two clusters at once would fight for the processor.
+/// Two clusters at once would fight for the CPU.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! MetadataActor writes the data directory's small files: the store's number, the members' disks, the
+//! MetadataActor writes the data directory's small files: the store id, the members' disks, the
 //! levels and the first start. It has its own thread, so that their syncs delay neither
 //! heartbeats nor the log.
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use actix::{Actor, AsyncContext, Context, StreamHandler};
 use futures_util::stream::poll_fn;
-use quorate_core::founding::Record;
+use quorate_core::bootstrap::Record;
 use quorate_core::replica::Shared;
 use quorate_protocol::store::Incarnations;
 use quorate_protocol::types::{Index, NodeId, StoreId};
@@ -50,7 +50,7 @@ impl MetadataActor {
                 Err(error) if waiting.is_some() => {
                     fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
                 }
-                Err(_) => warn_if_unsaved("the store's number", written),
+                Err(_) => warn_if_unsaved("the store id", written),
             }
         }
         if let Some(done) = waiting {
@@ -59,7 +59,7 @@ impl MetadataActor {
     }
 
     fn require_level(&mut self, level: u64) {
-        warn_if_unsaved("which level the data needs", self.files.require_level(level));
+        warn_if_unsaved("which format version the data needs", self.files.require_level(level));
     }
 
     fn record_first_start(&mut self, write: impl FnOnce(&mut Box<dyn Record>) -> io::Result<()>) {

@@ -19,18 +19,18 @@ const LITTLE_BYTES: u64 = 512 << 10;
 /// The calls of one connection that wait for room, in the order of their arrival. Otherwise a call
 /// could wait for ever, or until its session has given it up.
 #[derive(Debug)]
-pub(super) struct Lines {
+pub(super) struct WaitQueues {
     lists: Semaphore,
     replies: Semaphore,
 }
 
-impl Default for Lines {
+impl Default for WaitQueues {
     fn default() -> Self {
         Self { lists: Semaphore::new(1), replies: Semaphore::new(1) }
     }
 }
 
-impl Lines {
+impl WaitQueues {
     fn of(&self, purpose: Purpose) -> &Semaphore {
         if purpose == Purpose::Lists { &self.lists } else { &self.replies }
     }
@@ -61,17 +61,17 @@ impl Account {
     pub async fn room(&self) {
         if self.has_waiters(Purpose::Replies) || !self.has_room() {
             // Boxed, so that the future of every call stays small.
-            Box::pin(self.wait_in_line(Purpose::Replies, || self.has_room())).await;
+            Box::pin(self.wait_in_queue(Purpose::Replies, || self.has_room())).await;
         }
     }
 
     /// Whether calls wait for room for this purpose. A new one must not overtake them.
     pub(crate) fn has_waiters(&self, purpose: Purpose) -> bool {
-        self.lines.of(purpose).available_permits() == 0
+        self.wait_queues.of(purpose).available_permits() == 0
     }
 
-    pub(crate) async fn wait_in_line(&self, purpose: Purpose, has_room: impl Fn() -> bool) {
-        let _first = self.lines.of(purpose).acquire().await;
+    pub(crate) async fn wait_in_queue(&self, purpose: Purpose, has_room: impl Fn() -> bool) {
+        let _first = self.wait_queues.of(purpose).acquire().await;
         while !has_room() {
             sleep(ROOM_INTERVAL).await;
         }

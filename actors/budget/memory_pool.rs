@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
-use super::answer_room::Lines;
+use super::answer_room::WaitQueues;
 use super::list_turns::{ListPlace, ListTurns};
 use super::recent_work::RecentWork;
 use super::shared_values::Holders;
@@ -180,7 +180,7 @@ impl Pool {
 pub struct Account {
     pool: Arc<Pool>,
     sums: Sums,
-    pub(super) lines: Lines,
+    pub(super) wait_queues: WaitQueues,
     pub(super) list_place: ListPlace,
     pub(super) values: Holders,
     pub(crate) work: RecentWork,
@@ -189,8 +189,8 @@ pub struct Account {
 impl Account {
     /// An empty account.
     pub fn of(pool: &Arc<Pool>) -> Arc<Self> {
-        let (sums, lines, list_place, values, work) = Default::default();
-        Arc::new(Self { pool: Arc::clone(pool), sums, lines, list_place, values, work })
+        let (sums, wait_queues, list_place, values, work) = Default::default();
+        Arc::new(Self { pool: Arc::clone(pool), sums, wait_queues, list_place, values, work })
     }
 
     /// The pool that it is a part of.

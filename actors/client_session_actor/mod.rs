@@ -17,7 +17,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::connection::{Connection, POLICY_VIOLATION};
 use quorate_core::gateway::Way;
-use quorate_core::tunnel::SignsOfLife;
+use quorate_core::tunnel::Keepalives;
 use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{Mode, OpResult};
 use tokio::sync::mpsc;
@@ -192,28 +192,28 @@ impl ClientSessionActor {
             || self.parts.input.is_arriving()
     }
 
-    /// Starts the timer for signs of life if the client waits. An idle connection has no timer.
+    /// Starts the timer for keepalives if the client waits. An idle connection has no timer.
     fn show_life(&mut self, ctx: &mut Context<Self>) {
         if !self.parts.scheduled.sign_check && self.is_awaited() {
             self.parts.scheduled.sign_check = true;
-            ctx.run_later(SignsOfLife::CHECK_EVERY, Self::check_signs);
+            ctx.run_later(Keepalives::CHECK_EVERY, Self::check_keepalives);
         }
     }
 
     /// Shows a waiting client that the node is at work, or sends it to another node.
-    fn check_signs(&mut self, ctx: &mut Context<Self>) {
+    fn check_keepalives(&mut self, ctx: &mut Context<Self>) {
         self.parts.scheduled.sign_check = false;
         let gateway = &self.client.gateway;
         let tunnel_bytes = self.client.tunnel().map(|_| gateway.tunnel_load.bytes());
         let write_delay = gateway.write_delay();
         if self.is_awaited() {
-            let is_due = self.parts.output.check_signs(tunnel_bytes, write_delay);
-            if is_due && self.connection.understands_signs() {
+            let is_due = self.parts.output.check_keepalives(tunnel_bytes, write_delay);
+            if is_due && self.connection.understands_keepalives() {
                 self.parts.output.send_sign();
             }
         }
         let state_hangs = gateway.state_hangs();
-        if self.connection.has_unanswered() && self.parts.output.waits_in_vain(state_hangs) {
+        if self.connection.has_unanswered() && self.parts.output.should_disconnect(state_hangs) {
             let reason = "the node does not apply entries: connect to another one";
             return self.close(1012, reason, ctx);
         }

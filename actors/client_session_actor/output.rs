@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::tunnel::SignsOfLife;
+use quorate_core::tunnel::Keepalives;
 use quorate_protocol::wire::client::{
     OpResult, encode_answer, encode_notice, encode_reply, encode_watch_answer,
 };
@@ -38,7 +38,7 @@ pub(super) struct Output {
     short_bytes: usize,
     short: Charge,
     notices: VecDeque<(u64, Notice)>,
-    signs: SignsOfLife,
+    keepalives: Keepalives,
     socket: UnboundedSender<Outgoing>,
     account: Arc<Account>,
     /// Bytes handed to the socket's task and not yet written.
@@ -54,7 +54,7 @@ impl Output {
             short_bytes: 0,
             short: account.charge(Purpose::Replies, 0),
             notices: VecDeque::new(),
-            signs: SignsOfLife::default(),
+            keepalives: Keepalives::default(),
             socket,
             account: Arc::clone(account),
             unsent: 0,
@@ -98,21 +98,21 @@ impl Output {
 
     /// A part of a long request has arrived, so the connection is not stalled.
     pub(super) fn part_arrived(&mut self) {
-        self.signs.arrived();
+        self.keepalives.arrived();
     }
 
-    /// Counts one check of a client that waits, and returns whether it needs a sign of life now.
-    pub(super) fn check_signs(
+    /// Counts one check of a client that waits, and returns whether it needs a keepalive now.
+    pub(super) fn check_keepalives(
         &mut self,
         tunnel_bytes: Option<usize>,
         write_delay: Duration,
     ) -> bool {
-        self.signs.is_due(tunnel_bytes, write_delay) && self.unsent == 0
+        self.keepalives.is_due(tunnel_bytes, write_delay) && self.unsent == 0
     }
 
     /// Whether the client has waited so long for a hanging state that it should go elsewhere.
-    pub(super) fn waits_in_vain(&self, state_hangs: bool) -> bool {
-        self.signs.waits_in_vain(state_hangs)
+    pub(super) fn should_disconnect(&self, state_hangs: bool) -> bool {
+        self.keepalives.should_disconnect(state_hangs)
     }
 
     pub(super) fn written(&mut self, bytes: usize) {
@@ -146,7 +146,7 @@ impl Output {
                     Waiting::Long(answer) => long = join(&mut message, *answer),
                 }
             }
-            self.signs.answered();
+            self.keepalives.answered();
             self.send_replies(message, long);
         }
         self.short.set(self.short_bytes as u64);
@@ -208,7 +208,7 @@ impl Output {
         self.send(Outgoing::Replies(message));
     }
 
-    /// Sends a sign of life, which is an empty message.
+    /// Sends a keepalive, which is an empty message.
     pub(super) fn send_sign(&self) {
         self.send(Outgoing::Replies(ChargedAnswer::encoded(&self.account, Bytes::new())));
     }

@@ -53,7 +53,7 @@ pub fn sentence(nodes: &[u64], event: &Event) -> String {
         EventKind::Misses => format!("n{other} does not answer {who}."),
         EventKind::Hears => format!("n{other} is back in contact with {who}."),
         EventKind::TakesOver => format!("{who} is asked by n{other} to take over."),
-        EventKind::LastHeard => format!("The last sign of life from the leader, n{other}."),
+        EventKind::LastHeard => format!("The last message from the leader, n{other}."),
         EventKind::Unknown(what) => format!("{who}: {what} {why}"),
     }
 }

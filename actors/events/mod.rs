@@ -1,4 +1,4 @@
-//! What has happened on a node: Raft's recent events for the web UI, and the [`timeline`] for
+//! What has happened on a node: Raft's recent events for the web UI, and the [`event_log`] for
 //! operators. EventStoreActor owns both.
 
 use std::collections::VecDeque;
@@ -8,7 +8,7 @@ use quorate_raft::{NoVote, Note, TransferCause};
 use serde::{Deserialize, Serialize};
 
 pub mod describe;
-pub mod timeline;
+pub mod event_log;
 
 /// The most events that are kept.
 const KEPT: usize = 4_096;
@@ -29,7 +29,7 @@ pub struct Event {
     pub other: u64,
     /// Human-readable details.
     pub why: String,
-    /// The time of the last sign of life before a silence, on the node's clock. In an election, it
+    /// The time of the last message before a silence, on the node's clock. In an election, it
     /// is when the previous leader was last heard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
@@ -150,12 +150,12 @@ fn refusal_reason(why: &NoVote) -> String {
 
 /// The newest events.
 #[derive(Debug, Default)]
-pub(crate) struct EventLog {
+pub(crate) struct RecentEvents {
     last: u64,
     events: VecDeque<Event>,
 }
 
-impl EventLog {
+impl RecentEvents {
     /// Adds an event.
     pub(crate) fn add(&mut self, event: Event) {
         self.last += 1;
@@ -242,7 +242,7 @@ event_kinds! {
     Hears = "hears",
     /// The leader asked the node to succeed it.
     TakesOver = "takes over from",
-    /// The old leader's last sign of life. Only replays contain it.
+    /// The old leader's last message. Only replays contain it.
     LastHeard = "last heard",
 }
 
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn the_newest_events_are_kept_in_order() {
-        let mut events = EventLog::default();
+        let mut events = RecentEvents::default();
         for term in 1..=KEPT as u64 + 5 {
             events.add(Event { at: term, ..Event::of(&Note::Campaigns { term: Term(term) }) });
         }

@@ -60,13 +60,13 @@ impl Client {
         bytes == 0 || self.try_reserve(bytes, false)
     }
 
-    fn try_reserve(&self, bytes: usize, is_first_in_line: bool) -> bool {
+    fn try_reserve(&self, bytes: usize, is_first_in_queue: bool) -> bool {
         let before = self.reserved_bytes();
         let after = before + bytes as u64;
         let purpose = Purpose::of_list(after);
         let is_admitted = before > 0 && Purpose::of_list(before) == purpose;
         let account = self.account();
-        let is_next = is_first_in_line || !account.has_waiters(purpose);
+        let is_next = is_first_in_queue || !account.has_waiters(purpose);
         let fits =
             is_admitted || self.has_loaded() || (is_next && account.has_room_for_list(after));
         if fits {

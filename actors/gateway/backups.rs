@@ -112,7 +112,7 @@ impl Client {
             )
         };
         if !head.store.is_known() {
-            return Err(not_now("the store has no number yet"));
+            return Err(not_now("the store has no id yet"));
         }
         if head.store != store || after >= applied.index {
             return Ok(Excerpt { head, entries: Vec::new() });

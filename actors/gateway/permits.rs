@@ -83,7 +83,7 @@ impl Client {
         }
     }
 
-    /// Waits in the connection's line, for as long as for a turn.
+    /// Waits in the connection's queue, with the same time limit as for a turn.
     pub(super) async fn wait_for_room(
         &self,
         purpose: Purpose,
@@ -96,7 +96,7 @@ impl Client {
         let account = self.account();
         let max_wait = self.max_wait();
         tokio::select! {
-            () = self.waiting(account.wait_in_line(purpose, has_room)) => Ok(()),
+            () = self.waiting(account.wait_in_queue(purpose, has_room)) => Ok(()),
             () = self.permits.left.notified() => Err(memory.overloaded()),
             () = sleep(max_wait.unwrap_or_default()), if max_wait.is_some() => Err(memory.refusal()),
         }

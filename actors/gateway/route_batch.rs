@@ -143,8 +143,8 @@ impl<'a> Batch<'a> {
         admitted?;
         let way = self.client.way();
         let node_status = &self.client.gateway.node_status;
-        let is_founding = node_status.first_start.is_closed();
-        node_status.shared.read_route(way, op, has_session, self.now(), is_founding)
+        let is_bootstrapping = node_status.first_start.is_closed();
+        node_status.shared.read_route(way, op, has_session, self.now(), is_bootstrapping)
     }
 
     /// Adds a read whose rights are checked, or that the node makes for itself.

@@ -22,7 +22,7 @@ impl Client {
     /// the first leader, so the client waits for it as it would for a read.
     pub async fn await_store(&self) -> Result<(), Failure> {
         let shared = &self.gateway.node_status.shared;
-        if shared.store_presence() == StorePresence::Founding {
+        if shared.store_presence() == StorePresence::Bootstrapping {
             self.catch_up().await?;
         }
         shared.require_store()

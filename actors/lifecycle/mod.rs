@@ -1,5 +1,5 @@
 //! Starts a node's actors, and stops them in order.
-//! `docs/design/architecture.md` lists the threads.
+//! `actors/README.md` lists the threads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::background::housekeeping::{Finish, NodeFiles};
 use crate::background::scrub::StateFiles;
 use crate::background::snapshot::SnapshotActor;
-use crate::events::timeline;
+use crate::events::event_log;
 use crate::gateway::Gateway;
 use crate::gateway::forward::Call;
 use crate::log_store_actor::LogStoreActor;
@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const STOP_TIME: Duration = Duration::from_millis(1_500);
 /// How long it waits for a new checkpoint in place of a damaged one.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(15);
-/// How long it waits for its timeline to be saved.
+/// How long it waits for its event log to be saved.
 const SAVE_TIME: Duration = Duration::from_secs(3);
 
 /// Everything that is recovered before any actor starts.
@@ -98,15 +98,15 @@ impl Actors {
         Self { gateway: Arc::new(self.gateway.for_this_thread(&self.dialler)), ..self.clone() }
     }
 
-    /// Begins a planned stop: the probes fail, and the timeline records it.
+    /// Begins a planned stop: the probes fail, and the event log records it.
     pub fn announce_stop(&self) {
         let node_status = &self.node_status;
         node_status.shutdown_stage.announce();
-        node_status.event_store.record(timeline::NODE, timeline::stopping(node_status.node()));
+        node_status.event_store.record(event_log::NODE, event_log::stopping(node_status.node()));
     }
 
-    /// Saves the timeline and the notes for the last time, unless the disk hangs.
-    pub async fn save_timeline(&self) {
+    /// Saves the event log and the notes for the last time, unless the disk hangs.
+    pub async fn save_event_log(&self) {
         let (done, saved) = oneshot::channel();
         if self.housekeeping.as_ref().is_some_and(|finish| finish.send(done).is_ok()) {
             drop(timeout(SAVE_TIME, saved).await);

@@ -79,8 +79,8 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     state.access.wait_for(awaited);
     let metrics = Metrics::default();
     tls::warn_of_ends(&settings.tls);
-    let first_start = first_start.map(|FirstStart { founding, record }| {
-        node_status.first_start.close(now, founding, node_status.metadata.clone());
+    let first_start = first_start.map(|FirstStart { bootstrap, record }| {
+        node_status.first_start.close(now, bootstrap, node_status.metadata.clone());
         record
     });
     let context = Context::<RaftActor>::new();
@@ -113,7 +113,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         peers,
     };
     start_raft(context, node, below, &dialler, &metrics);
-    let earlier = start.node_files.as_ref().map(|it| it.load_timeline()).unwrap_or_default();
+    let earlier = start.node_files.as_ref().map(|it| it.load_event_log()).unwrap_or_default();
     let event_store =
         EventStoreActor::new(Arc::clone(&node_status), metrics.clone(), earlier, reports);
     OwnThread::named("observer").start(|| event_store);

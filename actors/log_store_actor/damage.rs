@@ -1,4 +1,4 @@
-//! Asks the log to mend what the scrub could not read, and reports the damage that remains.
+//! Asks the log to repair what the scrub could not read, and reports the damage that remains.
 //!
 //! Raft answers that report with a checkpoint and a trim, which remove the damaged files.
 
@@ -6,15 +6,15 @@ use actix::prelude::*;
 use quorate_raft::LogFindings;
 
 use super::LogStoreActor;
-use crate::events::timeline;
-use crate::messages::MendLog;
+use crate::events::event_log;
+use crate::messages::RepairLog;
 use crate::runtime::fatal::log_failed;
 
 impl LogStoreActor {
     /// Publishes the log's findings, and how far a trim must reach to end them.
     pub(super) fn follow_damage(&mut self, ctx: &mut Context<Self>) {
-        let LogFindings { mended, damaged } = self.store.findings();
-        mended.iter().for_each(|what| self.announce(what));
+        let LogFindings { repaired, damaged } = self.store.findings();
+        repaired.iter().for_each(|what| self.announce(what));
         for path in &damaged {
             if !self.parts.findings.get().damaged_segments.contains(path) {
                 self.announce(&format!("{path} is damaged, and a checkpoint will replace it"));
@@ -37,15 +37,15 @@ impl LogStoreActor {
     fn announce(&self, what: &str) {
         log::warn!("log: {what}. Check this disk");
         let node = self.parts.shared.node();
-        self.parts.event_store.record(timeline::ALARM, format!("On n{node}, {what}."));
+        self.parts.event_store.record(event_log::ALARM, format!("On n{node}, {what}."));
     }
 }
 
-impl Handler<MendLog> for LogStoreActor {
+impl Handler<RepairLog> for LogStoreActor {
     type Result = ();
-    fn handle(&mut self, MendLog(place): MendLog, ctx: &mut Self::Context) {
+    fn handle(&mut self, RepairLog(place): RepairLog, ctx: &mut Self::Context) {
         if !self.parts.shared.is_directory_lost() {
-            self.store.mend(place).unwrap_or_else(|error| log_failed(&error));
+            self.store.repair(place).unwrap_or_else(|error| log_failed(&error));
             self.follow_damage(ctx);
         }
     }

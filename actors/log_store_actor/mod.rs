@@ -16,7 +16,7 @@ use quorate_protocol::types::{Index, NodeId};
 use quorate_raft as raft;
 use quorate_raft::LogStore;
 
-use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, Vouch};
+use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, MarkDurable};
 use crate::monitoring::metrics::Metrics;
 use crate::node_status::event_store_handle::EventStore;
 use crate::node_status::findings::SharedFindings;
@@ -56,13 +56,13 @@ pub(crate) struct LogStoreActor {
     then: Vec<(NodeId, raft::Message)>,
     /// Whether a `Reclaim` message is scheduled, which frees the space of trimmed entries.
     is_reclaim_scheduled: bool,
-    /// Whether a `Vouch` message is scheduled, which records the last sync on disk.
-    is_vouch_scheduled: bool,
+    /// Whether a `MarkDurable` message is scheduled, which records the last sync on disk.
+    is_mark_scheduled: bool,
 }
 
 /// The delay before a completed sync is recorded on disk, unless a later sync records it first.
 /// Recording it at once would cost an extra write for each sync.
-const VOUCH_AFTER: Duration = Duration::from_millis(100);
+const MARK_DURABLE_AFTER: Duration = Duration::from_millis(100);
 /// How often to check whether the disk is short of space.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -112,7 +112,7 @@ impl LogStoreActor {
             seq: 0,
             then: Vec::new(),
             is_reclaim_scheduled: false,
-            is_vouch_scheduled: false,
+            is_mark_scheduled: false,
         }
     }
 
@@ -141,9 +141,9 @@ impl LogStoreActor {
         if self.store.syncs() > syncs {
             self.measure(took);
         }
-        if !self.is_vouch_scheduled {
-            self.is_vouch_scheduled = true;
-            ctx.notify_later(Vouch, VOUCH_AFTER);
+        if !self.is_mark_scheduled {
+            self.is_mark_scheduled = true;
+            ctx.notify_later(MarkDurable, MARK_DURABLE_AFTER);
         }
     }
 
@@ -202,11 +202,11 @@ impl Handler<Drain> for LogStoreActor {
     }
 }
 
-impl Handler<Vouch> for LogStoreActor {
+impl Handler<MarkDurable> for LogStoreActor {
     type Result = ();
-    fn handle(&mut self, _: Vouch, _: &mut Self::Context) {
-        self.is_vouch_scheduled = false;
-        self.store.vouch().unwrap_or_else(|error| log_failed(&error));
+    fn handle(&mut self, _: MarkDurable, _: &mut Self::Context) {
+        self.is_mark_scheduled = false;
+        self.store.mark_durable().unwrap_or_else(|error| log_failed(&error));
     }
 }
 
@@ -244,6 +244,6 @@ impl Handler<Flush> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, _: Flush, ctx: &mut Self::Context) {
         self.sync(ctx);
-        self.store.vouch().unwrap_or_else(|error| log_failed(&error));
+        self.store.mark_durable().unwrap_or_else(|error| log_failed(&error));
     }
 }

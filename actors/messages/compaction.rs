@@ -106,7 +106,7 @@ pub struct Postponed(pub Position);
 /// The scrub could not read the log at this place.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct MendLog(pub raft::LogPlace);
+pub struct RepairLog(pub raft::LogPlace);
 
 /// Read the checkpoint again. It passes through StateMachineActor, so that it follows every [`Save`]
 /// of the damaged state.

@@ -64,7 +64,7 @@ pub struct Bind {
     pub round_trip: Duration,
     /// Notified when the connection has to close.
     pub unbound: Recipient<Unbound>,
-    /// Is told whether the connection is relayed, and through which tunnel.
+    /// Receives whether the connection is relayed, and through which tunnel.
     pub reply: HelloReply,
 }
 

@@ -48,7 +48,7 @@
 //! | [`RepackSome`] | repack → state machine |
 //! | [`Tidy`] | snapshot → checkpoint |
 //! | [`Captured`], [`CaptureFailed`], [`Postponed`] | checkpoint → raft |
-//! | [`MendLog`] | the scrub → log store |
+//! | [`RepairLog`] | the scrub → log store |
 //! | [`Serve`], [`Install`] | raft → snapshot |
 //! | [`Taken`] | state machine → snapshot |
 //! | [`Offered`], [`PieceCame`] | accepted snapshot connection → snapshot |
@@ -62,7 +62,7 @@
 //! | [`Watching`], [`ListWatches`] | gateway → state machine |
 //! | `Notify` | state machine → dispatch |
 //! | [`Noticed`] | dispatch → client session |
-//! | [`Drain`], [`CatchUp`], [`Loaded`], `Reclaim`, `Vouch` | an actor → itself |
+//! | [`Drain`], [`CatchUp`], [`Loaded`], `Reclaim`, `MarkDurable` | an actor → itself |
 
 use actix::{Message, Recipient};
 use bytes::Bytes;
@@ -262,7 +262,7 @@ pub struct CountWaiting;
 /// Record on disk that the last sync has completed.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub(crate) struct Vouch;
+pub(crate) struct MarkDurable;
 
 /// Finish what is pending: sync all staged writes, or deliver all notices.
 #[derive(Message)]

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use quorate_protocol::types::Index;
-use quorate_protocol::wire::client::rights::{shown, told};
+use quorate_protocol::wire::client::rights::{audit_summary, shown};
 use quorate_protocol::wire::client::{
     ErrorCode, Failure, KeyRange, OpResult, QueueAction, Success,
 };
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
-use crate::events::timeline::{self, Incident, LARGE_DELETE};
+use crate::events::event_log::{self, Incident, LARGE_DELETE};
 use crate::node_status::NodeStatus;
 use crate::node_status::event_store_handle::EventStore;
 use crate::runtime::logging::or_unknown;
@@ -57,7 +57,7 @@ fn deleted(success: &Success) -> u64 {
 /// Describes a write that is an operator's action. Changes to etcd's users are described elsewhere.
 pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     match op {
-        WriteOp::Access(access) => Some(told(access)),
+        WriteOp::Access(access) => Some(audit_summary(access)),
         WriteOp::Compact { revision } => Some(format!("compact {revision}")),
         WriteOp::SetQuota { prefix, bytes: 0 } => {
             Some(format!("quota remove {}", prefix.escape_ascii()))
@@ -94,19 +94,19 @@ pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     }
 }
 
-/// Chooses an action's kind in the timeline, by the first word of its description.
+/// Chooses an action's kind in the event log, by the first word of its description.
 fn kind_of(what: &str) -> &'static str {
     match what.split([' ', '_']).next().unwrap_or_default() {
-        "token" | "access" | "user" | "role" | "auth" => timeline::ACCESS,
-        "delete" => timeline::DELETE,
-        "revoke" => timeline::LEASE,
-        "rollback" => timeline::ROLLBACK,
-        "compact" => timeline::COMPACTION,
-        _ => timeline::ACTION,
+        "token" | "access" | "user" | "role" | "auth" => event_log::ACCESS,
+        "delete" => event_log::DELETE,
+        "revoke" => event_log::LEASE,
+        "rollback" => event_log::ROLLBACK,
+        "compact" => event_log::COMPACTION,
+        _ => event_log::ACTION,
     }
 }
 
-/// An operator action whose result is not logged yet. If it succeeds, it is in the timeline too.
+/// An operator action whose result is not logged yet. If it succeeds, it is in the event log too.
 #[derive(Debug)]
 pub(crate) struct AuditedAction {
     who: String,
@@ -167,7 +167,7 @@ impl AuditedAction {
                     format!("{}: removed {keys} key{plural}, at revision {revision}", self.text);
                 log::info!("audit: {text}");
                 self.event_store.report(match self.kind {
-                    timeline::DELETE => Incident::Delete { who: self.who, text, keys, revision },
+                    event_log::DELETE => Incident::Delete { who: self.who, text, keys, revision },
                     kind => Incident::Plain { kind, text },
                 });
             }

@@ -1,5 +1,6 @@
-//! EventStoreActor owns what a node remembers for people: Raft's events, the timeline and the metrics'
-//! history. It takes no lock and touches no file, so it goes on while the state or the disk hangs.
+//! EventStoreActor owns what a node remembers for people: Raft's events, the event log and the
+//! metrics' history. It takes no lock and touches no file, so it goes on while the state or the
+//! disk hangs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +11,8 @@ use quorate_core::health::explained;
 use quorate_protocol::wire::client::{QUOTA_REACHED, Status};
 use tokio::sync::mpsc;
 
-use crate::events::EventLog;
-use crate::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
+use crate::events::RecentEvents;
+use crate::events::event_log::{BACKUP, CALM_MS, Earlier, EventLog};
 use crate::monitoring::metrics::Metrics;
 use crate::node_status::NodeStatus;
 use crate::node_status::event_store_handle::{Message, Past};
@@ -24,8 +25,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct EventStoreActor {
     node_status: Arc<NodeStatus>,
     metrics: Metrics,
-    events: EventLog,
-    timeline: Timeline,
+    events: RecentEvents,
+    event_log: EventLog,
     mailbox: Option<mpsc::Receiver<Message>>,
 }
 
@@ -38,16 +39,16 @@ impl EventStoreActor {
     ) -> Self {
         // Rates count from the first sample, so it is taken before any client is served.
         metrics.extend_history(&node_status);
-        let timeline = Timeline::after(node_status.node(), earlier);
-        Self { node_status, metrics, events: EventLog::default(), timeline, mailbox: Some(mailbox) }
+        let event_log = EventLog::after(node_status.node(), earlier);
+        Self { node_status, metrics, events: RecentEvents::default(), event_log, mailbox: Some(mailbox) }
     }
 
     fn observe(&mut self, ctx: &mut Context<Self>) {
         let is_calm = self.node_status.with_signs(|signs| signs.alarms(&signs.causes()).is_empty());
         let raised = if is_calm { Vec::new() } else { raised(&self.node_status.status()) };
-        self.timeline.follow_alarms(unix_ms(), raised);
-        self.node_status.event_store.alarms.set(self.timeline.alarms());
-        self.timeline.end_series(unix_ms());
+        self.event_log.follow_alarms(unix_ms(), raised);
+        self.node_status.event_store.alarms.set(self.event_log.alarms());
+        self.event_log.end_series(unix_ms());
         self.metrics.extend_history(&self.node_status);
         ctx.run_later(INTERVAL, Self::observe);
     }
@@ -69,17 +70,17 @@ impl StreamHandler<Message> for EventStoreActor {
     fn handle(&mut self, message: Message, _: &mut Self::Context) {
         match message {
             Message::Event(event) => self.events.add(event),
-            Message::Incident { time_ms, incident } => self.timeline.note(time_ms, incident),
-            Message::Recall { after, most, timeline_ms, reply } => drop(reply.send(Past {
+            Message::Incident { time_ms, incident } => self.event_log.note(time_ms, incident),
+            Message::Recall { after, most, event_log_ms, reply } => drop(reply.send(Past {
                 events: self.events.since(after, most),
-                timeline: timeline_ms.map(|time_ms| self.timeline.since(time_ms)),
-                backup_ms: self.timeline.last(BACKUP),
+                event_log: event_log_ms.map(|time_ms| self.event_log.since(time_ms)),
+                backup_ms: self.event_log.last(BACKUP),
             })),
             Message::TakeUnsaved { wants_all, reply } => {
                 if self.node_status.shutdown_stage.is_stopping() {
-                    self.timeline.end_series(u64::MAX);
+                    self.event_log.end_series(u64::MAX);
                 }
-                drop(reply.send(self.timeline.take_unsaved(wants_all)));
+                drop(reply.send(self.event_log.take_unsaved(wants_all)));
             }
         }
     }

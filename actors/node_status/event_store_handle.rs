@@ -8,7 +8,7 @@ use quorate_sync::Published;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::events::Event;
-use crate::events::timeline::{Incident, Record, Unsaved};
+use crate::events::event_log::{Incident, Record, Unsaved};
 use crate::runtime::clock::unix_ms;
 
 /// The most messages that wait for the actor.
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) enum Message {
     Event(Event),
     Incident { time_ms: u64, incident: Incident },
-    Recall { after: u64, most: usize, timeline_ms: Option<u64>, reply: oneshot::Sender<Past> },
+    Recall { after: u64, most: usize, event_log_ms: Option<u64>, reply: oneshot::Sender<Past> },
     TakeUnsaved { wants_all: bool, reply: std::sync::mpsc::Sender<Unsaved> },
 }
 
@@ -30,8 +30,8 @@ pub(crate) enum Message {
 pub struct Past {
     /// Raft's events.
     pub events: Vec<Event>,
-    /// The timeline, if it was asked for.
-    pub timeline: Option<Vec<Record>>,
+    /// The event log, if it was asked for.
+    pub event_log: Option<Vec<Record>>,
     /// When the node last sent a backup, in milliseconds since 1970.
     pub backup_ms: Option<u64>,
 }
@@ -55,7 +55,7 @@ impl EventStore {
         self.send(Message::Event(event));
     }
 
-    /// Adds a record to the timeline.
+    /// Adds a record to the event log.
     pub(crate) fn record(&self, kind: &'static str, text: String) {
         self.report(Incident::Plain { kind, text });
     }
@@ -64,11 +64,11 @@ impl EventStore {
         self.send(Message::Incident { time_ms: unix_ms(), incident });
     }
 
-    /// Up to `most` events after the number `after`, and the timeline from `timeline_ms` on. The
+    /// Up to `most` events after the number `after`, and the event log from `event_log_ms` on. The
     /// answer is empty if the actor is stuck.
-    pub async fn recall(&self, after: u64, most: usize, timeline_ms: Option<u64>) -> Past {
+    pub async fn recall(&self, after: u64, most: usize, event_log_ms: Option<u64>) -> Past {
         let (reply, past) = oneshot::channel();
-        self.send(Message::Recall { after, most, timeline_ms, reply });
+        self.send(Message::Recall { after, most, event_log_ms, reply });
         tokio::time::timeout(TIMEOUT, past).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 

@@ -1,10 +1,10 @@
-//! Keeps a node without data out of Raft until [`Founding`] lets it begin. Dialling tasks report
+//! Keeps a node without data out of Raft until [`Bootstrap`] lets it begin. Dialling tasks report
 //! each attempt here, and the server checks the gate before it forwards a message.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate_core::founding::{Answer, Founding, FoundingDecision, Obstacle, Record};
+use quorate_core::bootstrap::{Answer, Bootstrap, BootstrapDecision, Obstacle, Record};
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_raft::Message;
 use quorate_sync::Published;
@@ -29,7 +29,7 @@ const IF_GONE: &str = "If a machine will never come, start an empty node in its 
 #[derive(Debug)]
 pub struct FirstStart {
     /// Decides when the node may begin.
-    pub founding: Founding,
+    pub bootstrap: Bootstrap,
     /// Where refusals are stored.
     pub record: Box<dyn Record>,
 }
@@ -45,17 +45,17 @@ pub struct FirstStartGate {
 
 #[derive(Clone, Debug)]
 struct Progress {
-    founding: Founding,
+    bootstrap: Bootstrap,
     metadata: Metadata,
     since: Moment,
-    decision: FoundingDecision,
+    decision: BootstrapDecision,
 }
 
 impl FirstStartGate {
     /// Closes the gate; called before any connection is made.
-    pub(crate) fn close(&self, now: Moment, founding: Founding, metadata: Metadata) {
-        let decision = founding.decision();
-        self.state.set(Some(Progress { founding, metadata, since: now, decision }));
+    pub(crate) fn close(&self, now: Moment, bootstrap: Bootstrap, metadata: Metadata) {
+        let decision = bootstrap.decision();
+        self.state.set(Some(Progress { bootstrap, metadata, since: now, decision }));
         self.closed.store(true, Ordering::SeqCst);
     }
 
@@ -80,15 +80,15 @@ impl FirstStartGate {
     /// Notes how an attempt to connect has ended; `why` is the reason of a failure.
     pub(crate) fn answered(&self, now: Moment, peer: NodeId, answer: Answer, why: &str) {
         let Some(mut state) = self.state.copy() else { return };
-        let founding = &mut state.founding;
-        let is_known = founding.refused_by().contains(&peer);
-        founding.answered(peer, answer);
-        if !is_known && founding.refused_by().contains(&peer) {
-            state.metadata.write(Write::RefusedBy(founding.refused_by().clone()));
+        let bootstrap = &mut state.bootstrap;
+        let is_known = bootstrap.refused_by().contains(&peer);
+        bootstrap.answered(peer, answer);
+        if !is_known && bootstrap.refused_by().contains(&peer) {
+            state.metadata.write(Write::RefusedBy(bootstrap.refused_by().clone()));
         }
-        let decision = founding.decision();
-        if matches!(decision, FoundingDecision::End(_))
-            && !matches!(state.decision, FoundingDecision::End(_))
+        let decision = bootstrap.decision();
+        if matches!(decision, BootstrapDecision::End(_))
+            && !matches!(state.decision, BootstrapDecision::End(_))
         {
             state.decision = decision;
             self.closed.store(true, Ordering::SeqCst);
@@ -102,19 +102,19 @@ impl FirstStartGate {
     /// Notes the messages of a peer, which may show that the cluster runs already.
     pub fn overheard(&self, now: Moment, messages: &[Message]) {
         if let Some(mut state) = self.state.copy() {
-            messages.iter().for_each(|message| state.founding.overheard(message));
+            messages.iter().for_each(|message| state.bootstrap.overheard(message));
             self.reconsider(now, &mut state);
             self.state.set(Some(state));
         }
     }
 
     fn reconsider(&self, now: Moment, state: &mut Progress) {
-        if !matches!(state.decision, FoundingDecision::Wait(_)) {
+        if !matches!(state.decision, BootstrapDecision::Wait(_)) {
             return;
         }
-        state.decision = state.founding.decision();
+        state.decision = state.bootstrap.decision();
         let sentence = state.sentence();
-        if state.decision == FoundingDecision::Begin {
+        if state.decision == BootstrapDecision::Begin {
             state.metadata.write(Write::Begun);
             self.closed.store(false, Ordering::SeqCst);
             log::info!("node: {sentence}");
@@ -127,19 +127,19 @@ impl FirstStartGate {
 impl Progress {
     fn sentence(&self) -> String {
         let what = match &self.decision {
-            FoundingDecision::Begin => "the listed nodes agree".to_owned(),
-            FoundingDecision::End(node) => {
+            BootstrapDecision::Begin => "the listed nodes agree".to_owned(),
+            BootstrapDecision::End(node) => {
                 format!("node {node} refuses this node, so this node stops")
             }
-            FoundingDecision::Wait(Obstacle::RefusedEarlier(node)) => format!(
+            BootstrapDecision::Wait(Obstacle::RefusedEarlier(node)) => format!(
                 "waiting for node {node}, which refused an earlier start and may have the data. \
                  Start it. {IF_GONE}"
             ),
-            FoundingDecision::Wait(Obstacle::Unverified(node)) => format!(
+            BootstrapDecision::Wait(Obstacle::Unverified(node)) => format!(
                 "waiting for node {node}, which runs and may have data, but fails the handshake. \
                  Correct its TLS, secret or address (the log says which)"
             ),
-            FoundingDecision::Wait(Obstacle::Silent(nodes)) => {
+            BootstrapDecision::Wait(Obstacle::Silent(nodes)) => {
                 format!("waiting for {}, which may have data. {IF_GONE}", named(nodes))
             }
         };

@@ -50,7 +50,7 @@ pub fn judge_level(own: NodeId, peer: NodeId, header: Option<&[u8]>) -> Result<u
     })
 }
 
-/// The levels and the store's number that were last read from the disk or sent to it.
+/// The levels and the store id that were last read from the disk or sent to it.
 pub(crate) struct SavedLevels {
     common: u64,
     used: u64,

@@ -22,7 +22,7 @@ pub(crate) enum Write {
         done: oneshot::Sender<()>,
         _turn: OwnedSemaphorePermit,
     },
-    /// Records the store's number. `done` waits for a number that the log lacks.
+    /// Records the store id. `done` waits for an id that the log lacks.
     Store { number: StoreId, done: Option<(oneshot::Sender<()>, OwnedSemaphorePermit)> },
     /// The level that the data needs.
     RequiredLevel(u64),
@@ -45,7 +45,7 @@ pub(crate) enum Write {
 pub(crate) struct Metadata {
     /// A disk appears here only once its record is durable.
     pub(crate) disks: Arc<Published<KnownDisks>>,
-    /// The recorded number of the store.
+    /// The recorded store id.
     pub(crate) store: Arc<Published<StoreId>>,
     writes: mpsc::UnboundedSender<Write>,
     turns: Arc<Semaphore>,

@@ -30,7 +30,7 @@ use quorate_protocol::wire::client::{Failure, Leader};
 use quorate_raft::Status;
 use quorate_sync::Current;
 
-use crate::events::timeline;
+use crate::events::event_log;
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls::Tls;
 use crate::settings::{Exposure, Settings};
@@ -94,7 +94,7 @@ pub struct NodeStatus {
     pub findings: Arc<findings::SharedFindings>,
     /// The node's certificates.
     pub tls: Tls,
-    /// The way to the events and the timeline.
+    /// The way to the events and the event log.
     pub event_store: EventStore,
     /// The way to the small files of the data directory.
     pub(crate) metadata: Metadata,
@@ -234,13 +234,13 @@ impl NodeStatus {
         self.raft().leader_contact.map(|contact| now.since(contact))
     }
 
-    /// The store's number, as applied here.
+    /// The store id, as applied here.
     pub fn store(&self) -> StoreId {
         self.shared.applied_summary().store
     }
 
-    /// The store's number for entity tags and etcd's headers, which always need one. The cluster's
-    /// id is used until the store has a number, which its first leader gives it.
+    /// The store id for entity tags and etcd's headers, which always need one. The cluster's
+    /// id is used until the store has an id, which its first leader gives it.
     pub fn store_or_stand_in(&self) -> StoreId {
         Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id().0))
     }
@@ -248,7 +248,7 @@ impl NodeStatus {
     /// Notes that a client has received the end of a backup of this revision.
     pub fn note_backup(&self, revision: u64) {
         self.event_store
-            .record(timeline::BACKUP, format!("A backup of revision {revision} was sent."));
+            .record(event_log::BACKUP, format!("A backup of revision {revision} was sent."));
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         self.transfers.backed_up.set(Some(now.as_secs()));
     }

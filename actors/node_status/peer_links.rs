@@ -26,9 +26,9 @@ pub struct PeerLinks {
     pub round_trips: RoundTrips,
     /// What the connections have carried.
     pub traffic: Traffic,
-    /// The way back on each incoming Raft connection.
+    /// The reverse direction of each incoming Raft connection.
     pub return_paths: ReturnPaths,
-    /// The peers that belong to another cluster, or to another founding of this one.
+    /// The peers that belong to another cluster, or to another bootstrap of this one.
     pub conflicts: Conflicts,
     /// The members that are connected twice.
     pub duplicates: Duplicates,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
-use quorate_core::founding::{Answer, FIRST_TERM};
+use quorate_core::bootstrap::{Answer, FIRST_TERM};
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 use quorate_net::Stream;
@@ -57,7 +57,7 @@ impl Dialler {
         let since = Instant::now();
         let queued = Arc::default();
         let way = Way { address, listed, turn: 0, missed: false };
-        Dial { settings, node_status, peer, way, path, queued, seed, since, told_store: None }
+        Dial { settings, node_status, peer, way, path, queued, seed, since, announced_store: None }
     }
 }
 
@@ -182,8 +182,8 @@ pub struct Dial {
     pub seed: u64,
     /// When dialling began.
     pub since: Instant,
-    /// The store's number that the peer was last told; `None` if its version compares none.
-    pub(super) told_store: Option<StoreId>,
+    /// The store id that was last sent to the peer; `None` if its version compares none.
+    pub(super) announced_store: Option<StoreId>,
 }
 
 /// A connection that this node has dialled.

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use quorate_core::founding::Answer;
+use quorate_core::bootstrap::Answer;
 use quorate_net::tls;
 use tokio_tungstenite::tungstenite;
 use tokio_tungstenite::tungstenite::error::ProtocolError;

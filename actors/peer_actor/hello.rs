@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::founding::Answer;
+use quorate_core::bootstrap::Answer;
 use quorate_core::handshake::{Disk, Peer};
 use quorate_core::wire::peer::{
     Challenge, Handshake, RAFT_PATH, Refused, RefusedWhy, decode_handshake, encode_handshake,

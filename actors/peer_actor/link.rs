@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use actix::Recipient;
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::founding::Answer;
+use quorate_core::bootstrap::Answer;
 use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH, SHORT_HEADER};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, PICTURE_PATH, RAFT_PATH, decode_messages};
 use quorate_protocol::types::StoreId;
@@ -132,7 +132,7 @@ pub async fn connect(dial: &mut Dial, max_wait: Duration) -> Result<Socket, NoCo
     dial.node_status.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
     let (mut socket, response) = opened?;
     let store = response.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));
-    dial.told_store = store.and(dial.told_store);
+    dial.announced_store = store.and(dial.announced_store);
     let shaking = async {
         let header = level_exchange::level_header(&response);
         let level = require_level(dial, &mut socket, header).await?;
@@ -178,7 +178,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     let no_peer = not_upgraded;
     let mut request = level_exchange::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
     let store = dial.node_status.shared.store_number().number();
-    dial.told_store = Some(store);
+    dial.announced_store = Some(store);
     request.headers_mut().insert(STORE_HEADER, store.0.into());
     if has_answers {
         request.headers_mut().insert(SHORT_HEADER, 1.into());
@@ -207,8 +207,9 @@ async fn carry(
     mut pings: Pings<'_>,
     deliver: impl Fn(Vec<raft::Message>),
 ) -> String {
-    // Founders connect before their store has a number. The peer gets it before any later message.
-    let mut owes_store = dial.told_store == Some(StoreId::UNKNOWN);
+    // Bootstrap members connect before their store has an id. The peer gets it before any later
+    // message.
+    let mut owes_store = dial.announced_store == Some(StoreId::UNKNOWN);
     loop {
         tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! Records events for the web UI and the timeline, including the ones that the core has no notes
+//! Records events for the web UI and the event log, including the ones that the core has no notes
 //! for: when a node was last heard, when it came back, and when this process was paused. Raft never
 //! reads them.
 
@@ -15,7 +15,7 @@ use quorate_state::kv::in_words;
 
 use super::NodeParts;
 use crate::events::describe::sentence;
-use crate::events::{Event, EventKind, timeline};
+use crate::events::{Event, EventKind, event_log};
 use crate::node_status::event_store_handle::EventStore;
 use crate::runtime::clock::Clock;
 use crate::runtime::logging::Repeated;
@@ -56,7 +56,7 @@ impl EventRecorder {
     pub(crate) fn new(parts: &NodeParts, version: &str) -> Self {
         let start = Event::about(EventKind::Starts, NodeId(0));
         parts.event_store.add_event(Event { at: parts.clock.now().0, ..start });
-        parts.event_store.record(timeline::NODE, timeline::started(parts.shared.node(), version));
+        parts.event_store.record(event_log::NODE, event_log::started(parts.shared.node(), version));
         Self {
             quota: (parts.shared.capacities().own().quota_bytes, false),
             clock: parts.clock,
@@ -105,7 +105,7 @@ impl EventRecorder {
         let before = self.followers.get_mut(&peer).map(|it| std::mem::replace(it, missed));
         if matches!(before, Some(Contact::Heard(_))) {
             let text = sentence(&[self.shared.node().0], &Event::about(EventKind::Lost, peer));
-            self.event_store.record(timeline::NODE, text);
+            self.event_store.record(event_log::NODE, text);
         }
         self.add(EventKind::Lost, peer, None);
     }
@@ -148,14 +148,14 @@ impl EventRecorder {
             *is_full = true;
             log::warn!(
                 "quota: the store has {} of data, and its quota is {} (storage.quota_bytes): writes \
-                 that add data are refused. To make room, {}; or raise the quota",
+                 that add data are refused. To get below the quota, {}; or raise the quota",
                 in_words(size),
                 in_words(quota),
                 way_out(account.parts())
             );
         } else if *is_full && size < quota - quota / 32 {
             *is_full = false;
-            log::info!("quota: the store has room again");
+            log::info!("quota: the store is below its quota again");
         }
     }
 
@@ -201,18 +201,18 @@ impl EventRecorder {
         self.record(Event { at: now.0, ..event });
     }
 
-    /// Records an event. Only some events also go into the timeline, because followers would repeat
-    /// what the leader records.
+    /// Records an event. Only some events also go into the event log, because followers would
+    /// repeat what the leader records.
     fn record(&self, event: Event) {
         let kind = match event.what {
             EventKind::Leads | EventKind::StepsDown | EventKind::HandsOver => {
-                Some(timeline::ELECTION)
+                Some(event_log::ELECTION)
             }
-            EventKind::Members if self.shared.leads() => Some(timeline::MEMBERS),
+            EventKind::Members if self.shared.leads() => Some(event_log::MEMBERS),
             EventKind::Misses | EventKind::StoodStill | EventKind::InstalledSnapshot => {
-                Some(timeline::NODE)
+                Some(event_log::NODE)
             }
-            EventKind::Hears if event.since.is_some() => Some(timeline::NODE),
+            EventKind::Hears if event.since.is_some() => Some(event_log::NODE),
             _ => None,
         };
         if let Some(kind) = kind {

@@ -1,5 +1,5 @@
 //! Schedules ticks. A busy node ticks every few milliseconds. An idle node ticks only at its next
-//! deadline, so it uses almost no processor time. A single request does not wake the clock's thread:
+//! deadline, so it uses almost no CPU time. A single request does not wake the clock's thread:
 //! RaftActor ticks once by itself when it is done, which publishes the new status.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

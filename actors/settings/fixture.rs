@@ -40,7 +40,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         close_wait: std::time::Duration::from_secs(1),
         playground: None,
         fenced_file: None,
-        has_founded: false,
+        has_bootstrapped: false,
         former_cluster: None,
         agreed: BTreeMap::new(),
         is_on_tmpfs: false,

@@ -92,8 +92,8 @@ pub struct Settings {
     /// The file in which the node records that its cluster runs without it. Only a node with an
     /// etcd name has this file.
     pub fenced_file: Option<PathBuf>,
-    /// Whether this node has founded its cluster without data.
-    pub has_founded: bool,
+    /// Whether this node has bootstrapped its cluster without data.
+    pub has_bootstrapped: bool,
     /// The cluster that this node has left by etcd's `--force-new-cluster`.
     pub former_cluster: Option<ClusterId>,
     /// The values of the configuration on which all members must agree.
@@ -186,7 +186,7 @@ impl Default for Room {
 /// The resource usage of a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProcessUse {
-    /// User and system processor time, in seconds.
+    /// User and system CPU time, in seconds.
     pub cpu_seconds: f64,
     /// Resident memory in bytes, if the system reports it.
     pub resident_bytes: Option<u64>,

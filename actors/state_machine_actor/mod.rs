@@ -13,7 +13,7 @@ use quorate_state::kv::{Quota, Spill, StateMachine, Summary};
 
 use crate::applied_state::SharedState;
 use crate::background::checkpoint::CheckpointActor;
-use crate::events::timeline::{Incident, QUOTA};
+use crate::events::event_log::{Incident, QUOTA};
 use crate::messages::reply::Answers;
 use crate::messages::{
     Applied, Apply, Capture, CaptureFailed, Installed, LookUp, LookedUp, ProposeAgain, Purpose,
@@ -165,7 +165,7 @@ impl StateMachineActor {
         answers.send();
     }
 
-    /// Reports a refusal by a prefix's quota to the timeline, once a minute for each prefix.
+    /// Reports a refusal by a prefix's quota to the event log, once a minute for each prefix.
     fn report_refusal(&self, failure: &Failure) {
         if let Some(prefix) = Quota::exceeded_in(failure)
             && self.refusals.is_due(prefix)

@@ -59,7 +59,7 @@ pub enum Cause {
     WrongCluster,
     /// The archive does not have the requested moment.
     NotCovered,
-    /// The requested moment could be in several lines of the archive.
+    /// The requested moment could be in several timelines of the archive.
     SeveralLines,
     /// The archive is encrypted, and the archiver has no key.
     WouldBeClear,

@@ -22,7 +22,7 @@ pub struct BackupInput<'a> {
     pub identities: Box<dyn Fn() -> Result<Identities, Error> + 'a>,
     /// The moment of an archive, and its description for messages.
     pub to: Option<(Goal, String)>,
-    /// The line of an archive: its number, or the name of its folder.
+    /// The timeline of an archive: its number, or the name of its folder.
     pub line: Option<&'a str>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn open(source: &BackupInput<'_>) -> Result<Opened, Error> {
     let file = file.map_err(failed)?;
     if source.to.is_some() || source.line.is_some() {
         return Err(Error::usage(format!(
-            "{} is a single backup: you can choose a line, a time or a revision only in an archive",
+            "{} is a single backup: only an archive lets you choose a timeline, a time or a revision",
             shown(path)
         )));
     }

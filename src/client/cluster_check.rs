@@ -56,11 +56,11 @@ impl SharedClusterCheck {
                 cluster_check.ask_all(addresses, &question).await;
                 decision = cluster_check.check().conclude(&address, &reply);
             }
-            if decision == HelloDecision::Believe {
+            if decision == HelloDecision::Accept {
                 let time_limit = cluster_check.most_time_limit.max(opening * 5 / 2);
                 let _ = timeout(
                     time_limit,
-                    cluster_check.ask_nodes_to_ask(&address, &reply, &question),
+                    cluster_check.confirm_store(&address, &reply, &question),
                 )
                 .await;
                 decision = cluster_check.check().judge_store(&address, &reply);
@@ -85,12 +85,12 @@ impl SharedClusterCheck {
             return false;
         };
         self.judge(address.to_owned(), reply, question, began.elapsed()).await
-            == HelloDecision::Believe
+            == HelloDecision::Accept
     }
 
     /// Asks other nodes, until one confirms that this node has the client's store, or all have
     /// answered.
-    async fn ask_nodes_to_ask(
+    async fn confirm_store(
         &self,
         address: &str,
         reply: &Introduction,

@@ -188,7 +188,7 @@ impl Link {
 
     fn follow(&mut self, decision: HelloDecision, frame: Bytes, has_opened_session: bool) -> Event {
         let event = match decision {
-            HelloDecision::Believe => return Event::Frame(frame),
+            HelloDecision::Accept => return Event::Frame(frame),
             HelloDecision::PassOver(reason) => Event::Lost(reason),
             HelloDecision::Ask(_) => unreachable!("the questions have been asked"),
             HelloDecision::Refuse(failure) => {

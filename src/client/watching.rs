@@ -28,7 +28,7 @@ use crate::socket::Event;
 
 /// The most replies buffered for one watch. When the buffer is full, the watch pauses until the
 /// program has taken half of them.
-const ROOM: usize = 128;
+const BUFFERED_REPLIES: usize = 128;
 
 /// The buffer size, in bytes, of a watch that must not depend on the history.
 pub(crate) const BURST_BYTES: usize = 32 << 20;
@@ -125,14 +125,14 @@ struct Listener {
     began: Option<oneshot::Sender<Result<u64, Error>>>,
     events: mpsc::Sender<Item>,
     waiting_bytes: Arc<AtomicUsize>,
-    /// More than [`ROOM`] replies may be buffered, as long as their size is below this many bytes.
+    /// More than [`BUFFERED_REPLIES`] replies may be buffered, while they are below this size.
     burst_bytes: usize,
 }
 
 impl Listener {
-    fn has_room(&self) -> bool {
+    fn has_buffer_space(&self) -> bool {
         let waiting = self.events.max_capacity() - self.events.capacity();
-        waiting < ROOM || self.waiting_bytes.load(Ordering::Relaxed) < self.burst_bytes
+        waiting < BUFFERED_REPLIES || self.waiting_bytes.load(Ordering::Relaxed) < self.burst_bytes
     }
 }
 
@@ -175,7 +175,7 @@ impl Watches {
             sender
         });
         let token = self.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, events) = mpsc::channel(ROOM + burst_bytes / REPLY_BYTES);
+        let (sender, events) = mpsc::channel(BUFFERED_REPLIES + burst_bytes / REPLY_BYTES);
         let waiting_bytes = Arc::new(AtomicUsize::new(0));
         let (began, beginning) = oneshot::channel();
         let to = Listener {
@@ -206,7 +206,7 @@ impl Watches {
     }
 }
 
-type Room = Pin<Box<dyn Future<Output = u64> + Send>>;
+type BufferSpace = Pin<Box<dyn Future<Output = u64> + Send>>;
 
 /// The task that owns the connection for a client's watches.
 struct Driver {
@@ -214,8 +214,8 @@ struct Driver {
     link: Link,
     commands: mpsc::UnboundedReceiver<Command>,
     listeners: HashMap<u64, Listener>,
-    /// One future per paused watch, which completes when its buffer has room again.
-    paused: FuturesUnordered<Room>,
+    /// One future per paused watch, which completes when its buffer has space again.
+    paused: FuturesUnordered<BufferSpace>,
     /// Why a node last refused the connection or a watch for a limit, unless one has begun since.
     limit: Option<String>,
     warned: Option<Instant>,
@@ -225,7 +225,7 @@ struct Driver {
 enum Wake {
     Command(Option<Command>),
     Socket(Event),
-    Room(u64),
+    BufferSpace(u64),
     Due,
 }
 
@@ -255,7 +255,7 @@ impl Driver {
             let wake = tokio::select! {
                 command = self.commands.recv() => Wake::Command(command),
                 event = self.link.event() => Wake::Socket(event),
-                Some(token) = self.paused.next() => Wake::Room(token),
+                Some(token) = self.paused.next() => Wake::BufferSpace(token),
                 () = sleep_until(wake_at) => Wake::Due,
             };
             let now = Moment(0) + self.origin.elapsed();
@@ -263,7 +263,7 @@ impl Driver {
             match wake {
                 Wake::Command(None) => break,
                 Wake::Command(Some(command)) => self.handle_commands(now, command),
-                Wake::Room(token) => self.watcher.resume(token),
+                Wake::BufferSpace(token) => self.watcher.resume(token),
                 Wake::Due => self.watcher.tick(now),
                 Wake::Socket(Event::Connected) => {
                     self.watcher.connected_after(now, self.link.address(), self.link.opening());
@@ -324,7 +324,7 @@ impl Driver {
                     self.link.leave(&reason_to_leave(frame));
                 }
                 WatcherAction::Send(message) => self.link.send(message),
-                WatcherAction::Told { token, events } => self.deliver(token, events),
+                WatcherAction::Deliver { token, events } => self.deliver(token, events),
                 WatcherAction::Began { token, revision } => self.begin(token, Ok(revision)),
                 WatcherAction::Ended { token, failure } => self.end(token, failure.into()),
             }
@@ -335,7 +335,7 @@ impl Driver {
     fn report_limit(&mut self, why: String) {
         if self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
             self.warned = Some(Instant::now());
-            log::warn!("watches and views get no changes until a node has room for them: {why}");
+            log::warn!("watches and views get no changes until a node accepts them: {why}");
         }
         self.limit = Some(why);
     }
@@ -351,17 +351,17 @@ impl Driver {
     /// Delivers events to the program, or pauses the watch if its buffer is full.
     fn deliver(&mut self, token: u64, events: Events) {
         let Some(listener) = self.listeners.get(&token) else { return };
-        if listener.has_room()
-            && let Ok(room) = listener.events.try_reserve()
+        if listener.has_buffer_space()
+            && let Ok(permit) = listener.events.try_reserve()
         {
             listener.waiting_bytes.fetch_add(bytes_of(&events), Ordering::Relaxed);
-            room.send(Ok(events));
+            permit.send(Ok(events));
         } else if !listener.events.is_closed() {
             self.watcher.pause(token, &events);
             let to = listener.events.clone();
             self.paused.push(Box::pin(async move {
                 // This fails only if the stream was dropped, which cancels the watch anyway.
-                let _ = to.reserve_many(to.max_capacity() - ROOM / 2).await;
+                let _ = to.reserve_many(to.max_capacity() - BUFFERED_REPLIES / 2).await;
                 token
             }));
         }

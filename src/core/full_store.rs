@@ -51,7 +51,7 @@ impl Full {
         }
         format!(
             "the store has {} of data and its quota is {} (storage.quota_bytes): nothing was done. \
-             To make room, {}; or raise the quota",
+             To get below the quota, {}; or raise the quota",
             in_words(self.account.total()),
             in_words(self.quota_bytes),
             way_out(self.account.parts())

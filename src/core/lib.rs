@@ -5,7 +5,7 @@
 //!
 //! * [`replica`]: a node's decisions between a request and its reply.
 //! * [`start`]: what a node does at its start, and why it may refuse to.
-//! * [`founding`]: when a node without data may found a cluster.
+//! * [`bootstrap`]: when a node without data may bootstrap a cluster.
 //! * [`handshake`]: which peers may connect, so that two stores never mix.
 //! * [`file_consistency`]: whether the log and the checkpoint are whole.
 //! * [`applied_watermark`]: keeps a restarted node from answering from an older state.
@@ -40,7 +40,7 @@ pub mod corruption_check;
 pub mod feature_levels;
 pub mod file_consistency;
 pub mod forward;
-pub mod founding;
+pub mod bootstrap;
 pub mod fs;
 pub mod full_store;
 pub mod gateway;

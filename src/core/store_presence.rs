@@ -27,7 +27,7 @@ pub enum StorePresence {
     Present,
     /// The node is one of the first members, and knows of no committed entry that it lacks. The store
     /// comes with the first leader, so a request may wait for it.
-    Founding,
+    Bootstrapping,
     /// The node waits for a store that the other nodes have.
     Joining,
     /// The node has lost its checkpoint, and waits for a snapshot.
@@ -37,11 +37,11 @@ pub enum StorePresence {
 impl StorePresence {
     /// Why a node with this status has no store.
     pub(crate) fn missing(raft: &Status) -> Self {
-        let is_founder = raft.added == Some(Index(0)) && raft.membership.member(raft.id).is_some();
+        let is_bootstrap_member = raft.added == Some(Index(0)) && raft.membership.member(raft.id).is_some();
         if raft.lacks_state {
             Self::Lost
-        } else if is_founder && raft.known_commit <= raft.last_index {
-            Self::Founding
+        } else if is_bootstrap_member && raft.known_commit <= raft.last_index {
+            Self::Bootstrapping
         } else {
             Self::Joining
         }
@@ -57,7 +57,7 @@ impl StorePresence {
     pub(crate) fn refusal(self, node: NodeId, leader: Option<Leader>) -> Option<Failure> {
         let why = match self {
             Self::Present => return None,
-            Self::Founding => "its cluster has no leader yet, or has only just elected one",
+            Self::Bootstrapping => "its cluster has no leader yet, or has only just elected one",
             Self::Joining => "it has not received the cluster's data yet",
             Self::Lost => "it has lost its state, and waits for a snapshot",
         };
@@ -99,7 +99,7 @@ impl StoreBegins {
     ///
     /// A new leader's commit index may be lower than its predecessor's, until it has committed an
     /// entry of its own term (Raft §8).
-    pub(crate) fn told_by(entry: Position, raft: &Status) -> Self {
+    pub(crate) fn implied_by(entry: Position, raft: &Status) -> Self {
         if entry.term == raft.term && entry.index > FIRST {
             Self::At(entry.index.max(raft.known_commit))
         } else {
@@ -133,14 +133,14 @@ mod tests {
         Position { term: Term(term), index: Index(index) }
     }
 
-    fn founders() -> Membership {
+    fn bootstrap_members() -> Membership {
         let voter = |id| Member::voter(NodeId(id), format!("p{id}"), format!("c{id}"));
         Membership::of(vec![voter(1), voter(2), voter(3)])
     }
 
-    /// A founder's log with one more entry.
+    /// A bootstrap member's log with one more entry.
     fn used() -> Boot {
-        let mut boot = Boot::first(founders());
+        let mut boot = Boot::first(bootstrap_members());
         boot.entries.push(Entry { term: Term(2), index: Index(2), payload: Payload::Noop });
         boot
     }
@@ -156,7 +156,7 @@ mod tests {
             StoreBegins::at_start(recorded, &empty, boot).is_reached_by(empty.applied())
         };
         assert!(!has_store(None, &Boot::default()), "a joining or wiped node");
-        assert!(!has_store(None, &Boot::first(founders())), "a founder");
+        assert!(!has_store(None, &Boot::first(bootstrap_members())), "a bootstrap member");
         assert!(!has_store(Some(at(0, 0)), &used()), "it was stopped while it caught up");
         assert!(!has_store(Some(at(1, 1)), &used()));
         assert!(has_store(Some(at(2, 2)), &used()));
@@ -167,8 +167,8 @@ mod tests {
     fn a_restored_node_has_its_store_without_a_leader() {
         for jump in [Jump::ToClock, Jump::By(1)] {
             let mut state = StateMachine::new();
-            state.apply(&Boot::first(founders()).entries[0]);
-            let state = state.restored(founders(), jump);
+            state.apply(&Boot::first(bootstrap_members()).entries[0]);
+            let state = state.restored(bootstrap_members(), jump);
             let boot = Boot { base: at(1, 1), ..Boot::default() };
             for recorded in [None, Some(at(1, 1))] {
                 assert!(StoreBegins::at_start(recorded, &state, &boot).is_reached_by(FIRST));
@@ -186,20 +186,20 @@ mod tests {
     #[test]
     fn the_store_begins_with_all_that_a_settled_leader_has_committed() {
         let raft = Status { term: Term(3), known_commit: Index(90), ..status(Boot::default()) };
-        assert_eq!(StoreBegins::told_by(at(2, 10), &raft), StoreBegins::Unknown);
-        assert_eq!(StoreBegins::told_by(at(3, 95), &raft), StoreBegins::At(Index(95)));
-        let begins = StoreBegins::told_by(at(3, 20), &raft);
+        assert_eq!(StoreBegins::implied_by(at(2, 10), &raft), StoreBegins::Unknown);
+        assert_eq!(StoreBegins::implied_by(at(3, 95), &raft), StoreBegins::At(Index(95)));
+        let begins = StoreBegins::implied_by(at(3, 20), &raft);
         assert_eq!(begins, StoreBegins::At(Index(90)));
         let records = [1, 2, 89, 90].map(|index| begins.may_record(Index(index)));
         assert_eq!(records, [true, false, false, true]);
     }
 
     #[test]
-    fn only_a_founder_that_lacks_nothing_lets_its_clients_wait() {
-        let founder = status(Boot::first(founders()));
-        let late = Status { known_commit: Index(9), ..founder.clone() };
-        let lost = Status { lacks_state: true, ..founder.clone() };
-        let all = [founder, late, status(Boot::default()), lost];
+    fn only_a_bootstrap_member_that_lacks_nothing_lets_its_clients_wait() {
+        let bootstrap_member = status(Boot::first(bootstrap_members()));
+        let late = Status { known_commit: Index(9), ..bootstrap_member.clone() };
+        let lost = Status { lacks_state: true, ..bootstrap_member.clone() };
+        let all = [bootstrap_member, late, status(Boot::default()), lost];
         let sends_on = all.map(|raft| StorePresence::missing(&raft).sends_clients_on());
         assert_eq!(sends_on, [false, true, true, true]);
     }

@@ -226,7 +226,7 @@ fn unsteady(cause: &str) -> Error {
     Error::new(ErrorKind::Disk, "disk", text)
 }
 
-/// Returns Raft's initial state. At a founder's first start, writes the log's first entry.
+/// Returns Raft's initial state. At a bootstrap member's first start, writes the log's first entry.
 fn begin(
     node: &Node,
     data: &mut DataDir,
@@ -357,6 +357,6 @@ impl quorate_protocol::store::Incarnations for StoredIncarnations {
     }
 
     fn record_fenced(&mut self, why: &str) -> String {
-        crate::founding::record_fenced(self.0.path(), why)
+        crate::bootstrap::record_fenced(self.0.path(), why)
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
-use quorate_actors::events::timeline::{Earlier, Unsaved};
+use quorate_actors::events::event_log::{Earlier, Unsaved};
 use quorate_actors::settings::Settings;
 use quorate_config::{Config, Node, this_machine};
 use quorate_core::file_consistency::StartupCheck;
@@ -15,7 +15,7 @@ use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::open_file_check::OpenFileCheck;
 
 use crate::start::{Launcher, decide_opened, require_disk};
-use crate::{exposure, jwt, last_heard, timeline_file, tls};
+use crate::{exposure, jwt, last_heard, event_log_file, tls};
 
 /// Reads the configuration as the next start would, or returns the report of its errors.
 pub type Reread = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;
@@ -34,12 +34,12 @@ pub(crate) struct Files {
 }
 
 impl NodeFiles for Files {
-    fn load_timeline(&self) -> Earlier {
-        timeline_file::load(&self.node.data_dir)
+    fn load_event_log(&self) -> Earlier {
+        event_log_file::load(&self.node.data_dir)
     }
 
-    fn save_timeline(&self, records: Unsaved) -> bool {
-        let saved = timeline_file::save(&self.node.data_dir, &records);
+    fn save_event_log(&self, records: Unsaved) -> bool {
+        let saved = event_log_file::save(&self.node.data_dir, &records);
         saved.inspect_err(|error| log::debug!("events: not saved: {error}")).unwrap_or(true)
     }
 

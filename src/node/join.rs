@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use quorate_client::{Builder, Status};
 use quorate_config::Config;
-use quorate_core::founding::FIRST_TERM;
+use quorate_core::bootstrap::FIRST_TERM;
 use quorate_core::start::RunningCluster;
 use quorate_protocol::client::Symptom;
 use quorate_protocol::types::{ClusterId, NodeId};

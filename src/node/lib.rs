@@ -20,7 +20,7 @@ pub mod exposure;
 #[doc(hidden)]
 pub mod file_checks;
 #[doc(hidden)]
-pub mod founding;
+pub mod bootstrap;
 #[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
@@ -36,7 +36,7 @@ pub mod settings;
 #[doc(hidden)]
 pub mod start;
 mod state_files;
-mod timeline_file;
+mod event_log_file;
 #[doc(hidden)]
 pub mod tls;
 

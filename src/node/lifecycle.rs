@@ -21,7 +21,7 @@ use crate::loopback::{self, LoopbackAddresses};
 use crate::open_files::Share;
 use crate::owner_requests::{OwnerRequest, answer_all, await_ready};
 use crate::start::{self, Launcher};
-use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, jwt, tls};
+use crate::{Config, Ended, Error, ErrorKind, boot, exposure, bootstrap, join, jwt, tls};
 
 /// How often to look whether the node's locks are free.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -95,7 +95,7 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     start.settings.web.exposure = exposure;
     start.settings.tls = keyrings;
     start.settings.jwt = verifier;
-    let first_start = founding::prepare(node, &start)?;
+    let first_start = bootstrap::prepare(node, &start)?;
     if first_start.is_none() {
         exposure::check_upgrade(config, node, &start.settings).await?;
     }
@@ -124,7 +124,7 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     Ok(Prepared { start, first_start, listeners, started })
 }
 
-/// The id of the cluster to join. `None` if the node is not new, or founds a cluster itself.
+/// The id of the cluster to join. `None` if the node is not new, or bootstraps a cluster itself.
 async fn cluster_to_join(
     config: &quorate_config::Config,
     node: &quorate_config::Node,

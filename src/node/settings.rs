@@ -100,8 +100,8 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         close_wait: Duration::from_secs(1),
         playground: None,
         fenced_file: (!config.etcd.name.is_empty())
-            .then(|| crate::founding::fenced_file(&node.data_dir)),
-        has_founded: crate::founding::has_founded(config, data),
+            .then(|| crate::bootstrap::fenced_file(&node.data_dir)),
+        has_bootstrapped: crate::bootstrap::has_bootstrapped(config, data),
         agreed: agreed(config),
         is_on_tmpfs: is_in_memory(&node.data_dir),
         process: crate::process::used,

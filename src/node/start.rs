@@ -12,7 +12,7 @@ use quorate_store::restoring;
 use quorate_store::sync_time::is_in_memory;
 
 use crate::Error;
-use crate::founding::is_unused;
+use crate::bootstrap::is_unused;
 use crate::settings::{cluster_id, membership};
 
 /// Where a node's configuration comes from.
@@ -116,7 +116,7 @@ pub(crate) fn decide_opened(
     startup_check: StartupCheck,
 ) -> Result<(Decision, Files), DataDirError> {
     let files = survey(&node.data_dir)?;
-    // Whether the node founds or joins has been settled.
+    // Whether the node bootstraps or joins has been settled.
     let files = Files { first_start: None, startup_check: Some(startup_check), ..files };
     Ok((decide(&files, &flags(config, node, launcher), &Answers::default()), files))
 }

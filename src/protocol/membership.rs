@@ -43,7 +43,7 @@ pub struct Member {
     /// The member's role.
     #[serde(default)]
     pub role: MemberRole,
-    /// The index of the entry that added the member; 0 for a founding member. A member that is
+    /// The index of the entry that added the member; 0 for a bootstrap member. A member that is
     /// removed and added again gets a new index, and may have a new disk.
     #[serde(default)]
     pub added: Index,
@@ -218,7 +218,7 @@ pub fn addresses_collide([peer, client]: [&str; 2], [other_peer, other_client]: 
 }
 
 impl Member {
-    /// A founding member, which is always a voter.
+    /// A bootstrap member, which is always a voter.
     #[must_use]
     pub fn voter(id: NodeId, peer: impl Into<String>, client: impl Into<String>) -> Self {
         let peer = peer.into();

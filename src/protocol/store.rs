@@ -116,10 +116,10 @@ pub trait Incarnations: Send {
     /// On a disk error, which is fatal.
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()>;
 
-    /// The store's number, as last recorded.
+    /// The store id, as last recorded.
     fn store(&self) -> StoreId;
 
-    /// Durably records the store's number.
+    /// Durably records the store id.
     ///
     /// # Errors
     /// Any I/O error.

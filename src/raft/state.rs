@@ -93,9 +93,9 @@ impl RaftState {
 
     /// Whether this node's disk is new, so that its log is empty.
     ///
-    /// A real voter always has a log: founding members start with one entry, and later members vote
-    /// only once they have the entry that added them. A peer that counts a blank node as a voter is
-    /// using a membership from before the disk was lost. That peer gets neither votes nor
+    /// A real voter always has a log: bootstrap members start with one entry, and later members
+    /// vote only once they have the entry that added them. A peer that counts a blank node as a
+    /// voter is using a membership from before the disk was lost. That peer gets neither votes nor
     /// acknowledgements, or a second cluster could form beside the real one.
     pub(crate) fn is_blank(&self) -> bool {
         self.last_index() == Index(0)

@@ -53,7 +53,7 @@ pub struct Status {
     pub inability: Option<Inability>,
     /// The members.
     pub membership: Membership,
-    /// The index of the entry that added this node. It is 0 for a founding member or a non-member,
+    /// The index of the entry that added this node. It is 0 for a bootstrap member or a non-member,
     /// and `None` if the node knows no members. A node still counts as a member until it knows that
     /// its removal is committed: the others may lack that entry and need this node to complete the
     /// change.

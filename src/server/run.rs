@@ -150,7 +150,7 @@ async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Du
         parts.etcd.unfinished_calls.finish().await;
         parts.actors.stop().await;
         parts.clients.close_all();
-        parts.actors.save_timeline().await;
+        parts.actors.save_event_log().await;
     }
     let mut stopped = pin!(join_all(servers.iter().map(|server| server.stop(true))));
     if timeout(close_wait, &mut stopped).await.is_err() {

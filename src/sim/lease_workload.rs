@@ -106,7 +106,7 @@ impl LeaseWorkload {
             13 => self.put(0),
             14 => Op::Append(Append { key: self.key(), value: self.token() }),
             15 => Op::Delete(Delete { key: self.key(), return_previous: true }),
-            16 => self.put_in_vain(lease),
+            16 => self.put_then_fail(lease),
             17 => Op::Lease(LeaseOp::Revoke(lease)),
             18 => Op::Lease(LeaseOp::Info(lease)),
             19 => Op::Lease(LeaseOp::List(0)),
@@ -138,7 +138,7 @@ impl LeaseWorkload {
     }
 
     /// A transaction that attaches keys to a lease and then fails by incrementing a non-number.
-    fn put_in_vain(&mut self, lease: u64) -> Op {
+    fn put_then_fail(&mut self, lease: u64) -> Op {
         let other = self.put(lease);
         let key = self.key();
         let put = Op::Put(Put { key: key.clone(), value: self.token(), lease, ..Put::default() });

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// Campaigns of the simulator, the newest last. The first one sums all that are not listed.
-    pub campaigns: Vec<Campaign>,
-    /// The coverage counts of the newest campaign.
+    /// Batches of the simulator, the newest last. The first one sums all that are not listed.
+    pub campaigns: Vec<SeedBatch>,
+    /// The coverage counts of the newest batch.
     pub seen: Vec<Seen>,
     /// The planted bugs, and what found each of them.
     pub mutants: Vec<MutantResult>,
@@ -22,23 +22,23 @@ pub struct Ledger {
     pub tortures: Vec<Torture>,
 }
 
-/// How many campaigns of older commits are listed separately. Earlier ones are merged into a sum.
+/// How many batches of older commits are listed separately. Earlier ones are merged into a sum.
 const LISTED: usize = 3;
 
 impl Ledger {
-    /// Records a campaign, and adds old ones to the sum.
-    pub fn add_campaign(&mut self, new: Campaign) {
+    /// Records a batch, and adds old ones to the sum.
+    pub fn add_batch(&mut self, new: SeedBatch) {
         let others = self.campaigns.iter().rposition(|old| old.commit != new.commit);
         let summed = others.map_or(0, |last| (last + 1).saturating_sub(LISTED));
-        let sum = self.campaigns.drain(..summed).reduce(Campaign::plus);
+        let sum = self.campaigns.drain(..summed).reduce(SeedBatch::plus);
         self.campaigns.splice(..0, sum);
         self.campaigns.push(new);
     }
 }
 
-/// One campaign.
+/// One batch of simulation runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Campaign {
+pub struct SeedBatch {
     /// The tested commit, followed by `+` if the tree had uncommitted changes.
     pub commit: String,
     /// Seconds since 1970.
@@ -51,7 +51,7 @@ pub struct Campaign {
     pub twice: u64,
     /// Virtual time.
     pub virtual_ms: u64,
-    /// Processor time.
+    /// CPU time.
     pub cpu_ms: u64,
     /// Calls of clients that were answered.
     pub calls: u64,
@@ -75,7 +75,7 @@ pub struct Campaign {
     pub faults: BTreeMap<String, u64>,
 }
 
-impl Campaign {
+impl SeedBatch {
     fn plus(mut self, later: Self) -> Self {
         for (kind, count) in later.faults {
             *self.faults.entry(kind).or_default() += count;

@@ -22,7 +22,7 @@
 //! | Check linearizability | [`history`] |
 //! | Explain a failure | [`run_log`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
-//! | Share a campaign or a hunt among the simulations | [`small`], [`trial`] |
+//! | Share a batch or a hunt among the simulations | [`small`], [`trial`] |
 //! | Check wipes and restores of a cluster | [`lifecycle`] |
 //! | Check users and roles | [`users`] |
 //! | Check the copy of another store | [`copy`] |
@@ -30,7 +30,7 @@
 //! | Check streams on a short history | [`streams`] |
 //! | Check the cost of small writes to large values | [`appends`] |
 //! | Try every interleaving of a small cluster | [`search`] |
-//! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
+//! | Run batches and record their results | `bin/sim/`, [`ledger`] |
 //!
 //! # To add a claim
 //!

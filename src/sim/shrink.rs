@@ -8,7 +8,7 @@ use crate::world;
 
 /// Shrinks a failing plan using at most `runs` runs. The callback gets a description of each step.
 #[must_use]
-pub fn shrink(plan: &Plan, runs: usize, mut told: impl FnMut(&str)) -> Plan {
+pub fn shrink(plan: &Plan, runs: usize, mut report_progress: impl FnMut(&str)) -> Plan {
     let first = world::run(plan, false);
     let Some(violation) = &first.watch.violation else { return plan.clone() };
     let mut shrinking = Shrinking {
@@ -23,7 +23,7 @@ pub fn shrink(plan: &Plan, runs: usize, mut told: impl FnMut(&str)) -> Plan {
         shrinking.fewer_faults();
         shrinking.plainer();
         shrinking.cut_time();
-        told(&format!(
+        report_progress(&format!(
             "round {round}: {} nodes, {} faults, {} clients, {} ms",
             shrinking.plan.nodes,
             shrinking.plan.faults.len(),

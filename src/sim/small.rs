@@ -1,6 +1,6 @@
-//! The small simulations. Each has its own seeds, and its own budget in a campaign.
+//! The small simulations. Each has its own seeds, and its own budget in a batch of runs.
 //!
-//! A budget is a number of seeds and not a time, so a campaign does the same on every machine.
+//! A budget is a number of seeds and not a time, so a batch does the same on every machine.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,7 +58,7 @@ impl Small {
         Self::Appends,
     ];
 
-    /// How many of its seeds a campaign runs for each 1,000 seeds of the large simulation.
+    /// How many of its seeds a batch runs for each 1,000 seeds of the large simulation.
     /// `src/sim/README.md` has the measured costs behind these numbers.
     #[must_use]
     pub fn budget(self) -> u64 {
@@ -73,7 +73,7 @@ impl Small {
         }
     }
 
-    /// The seeds that it runs in a campaign of these large seeds. Campaigns that share no large seed
+    /// The seeds that it runs in a batch of these large seeds. Batches that share no large seed
     /// share no small one.
     #[must_use]
     pub fn share(self, large: &Range<u64>) -> Range<u64> {

@@ -5,7 +5,7 @@ use crate::plan::{Plan, Wish};
 use crate::small::Small;
 use crate::world;
 
-/// A hunt tries at most a campaign of this many seeds on one bug.
+/// A hunt tries at most a batch of this many seeds on one bug.
 const SEEDS: u64 = 4_000;
 
 /// One run of any simulation.
@@ -18,7 +18,7 @@ pub enum Trial {
 }
 
 impl Trial {
-    /// The runs of the recorded seed, and then those of a campaign. It leaves out the simulations
+    /// The runs of the recorded seed, and then those of a batch. It leaves out the simulations
     /// that do not check `claim`.
     pub fn of_hunt(recorded: Option<u64>, claim: Option<&str>) -> impl Iterator<Item = Self> {
         let mut small = Small::ALL.to_vec();
@@ -31,7 +31,7 @@ impl Trial {
             on_record.extend(plans.into_iter().map(Self::of_plan));
             on_record.extend(small.iter().map(|it| Self::Small(*it, seed)));
         }
-        let campaign = (1..=SEEDS).flat_map(move |seed| {
+        let batch = (1..=SEEDS).flat_map(move |seed| {
             let mut trials = Vec::new();
             if !is_owned {
                 trials.push(Self::of_plan(Plan::of_seed(seed, Wish::default())));
@@ -41,7 +41,7 @@ impl Trial {
             }
             trials
         });
-        on_record.into_iter().chain(campaign)
+        on_record.into_iter().chain(batch)
     }
 
     /// The run of a plan.

@@ -78,8 +78,8 @@ impl LogStore for FaultyLog {
         self.log.make_durable()
     }
 
-    fn vouch(&mut self) -> Result<(), StoreError> {
-        self.log.vouch()
+    fn mark_durable(&mut self) -> Result<(), StoreError> {
+        self.log.mark_durable()
     }
 
     fn seal_for_space(&mut self, least_gain: u64, free: u64) -> Result<Option<Index>, StoreError> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::founding::Record;
+use quorate_core::bootstrap::Record;
 use quorate_protocol::types::NodeId;
 
 use super::data_dir::files::write;

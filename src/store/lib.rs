@@ -35,7 +35,7 @@ mod sled_db;
 mod sled_files;
 mod sled_format;
 pub mod sled_log;
-mod sled_mend;
+mod sled_repair;
 pub mod sled_scrub;
 mod sled_watermark;
 pub mod space;

@@ -6,7 +6,7 @@
 //! | file | what it may lack | reader |
 //! |---|---|---|
 //! | `applied` | the fourth word of a slot | [`applied_watermark`](crate::applied_watermark) |
-//! | `identity.toml` | the store's number, the time of the founding | [`data_dir`](crate::data_dir) |
+//! | `identity.toml` | the store id, the time of the bootstrap | [`data_dir`](crate::data_dir) |
 //! | `peers.toml` | the checksum | the same |
 //! | `state/values/*` | the locator after a long value | [`values`](crate::values) |
 
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 pub(crate) const DAMAGE_SEEN: &str = "damage-seen";
 
 /// `DIR.restoring`, which an interrupted restore may have left next to `dir`. A node that missed it
-/// would found an empty cluster in place of the restored one.
+/// would bootstrap an empty cluster in place of the restored one.
 pub(crate) fn restoring_beside(dir: &Path) -> PathBuf {
     // Drop any trailing slash.
     let dir: PathBuf = dir.components().collect();

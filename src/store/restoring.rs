@@ -96,7 +96,7 @@ impl Restoring {
 
 impl Drop for Restoring {
     fn drop(&mut self) {
-        // Free the space but keep the markers, or nodes would found an empty cluster here.
+        // Free the space but keep the markers, or nodes would bootstrap an empty cluster here.
         if !self.is_done && remove(&self.done).is_ok() {
             for (dir, _) in &self.places {
                 let _ = clear(dir);

@@ -81,7 +81,7 @@ impl ScratchCopy {
             }
         }
         let text = format!(
-            "there is no room for a copy: set TMPDIR to a directory with {} MiB free",
+            "too little disk space for a copy: set TMPDIR to a directory with {} MiB free",
             (bytes + SPARE_BYTES[0]).div_ceil(1 << 20)
         );
         if without_room == WithoutRoom::Fail {

@@ -1,4 +1,4 @@
-//! The format of sled's file, for the code that checks or mends it without sled.
+//! The format of sled's file, for the code that checks or repairs it without sled.
 //!
 //! See `sled-0.34.7:src/pagecache/logger.rs` and `sled-0.34.7:src/serialization.rs`:
 //!

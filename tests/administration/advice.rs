@@ -213,7 +213,7 @@ async fn a_split_comes_after_a_copy_in_memory_and_is_described_once() {
     lose_disks(&mut cluster, &[1, 2]);
     empty_directory(&cluster, 3);
     await_problem(&cluster, "n3 cannot use its data directory");
-    // Node 3 is silent for a while, and the others found a new store.
+    // Node 3 is silent for a while, and the others bootstrap a new store.
     cluster.pause(3);
     (1..=2).for_each(|id| start_without_waiting(&mut cluster, id));
     let put = ["--endpoints", cluster.endpoint(1), "put", "new", "1"];
@@ -335,7 +335,7 @@ async fn an_archiver_that_runs_and_does_not_report_gets_a_warning_before_the_ala
     let archiver =
         Running::start(follow.arg(cluster.dir.path().join("archive")).stderr(Stdio::null()));
     wait_until("the archive", || cluster.quorate(&["status"]).text().contains("\narchive "));
-    assert!(!cluster.quorate(&["doctor"]).text().contains("no base"));
+    assert!(!cluster.quorate(&["doctor"]).text().contains("no full backup"));
     let pid = rustix::process::Pid::from_child(&archiver);
     rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
     await_diagnosis(&cluster, &["has not reported for", "If quorate backup follow runs"]);

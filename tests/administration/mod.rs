@@ -307,7 +307,7 @@ async fn a_node_that_waits_to_join_handles_a_stop_signal() {
 }
 
 #[tokio::test]
-async fn one_nodes_environment_cannot_found_a_separate_cluster() {
+async fn one_nodes_environment_cannot_bootstrap_a_separate_cluster() {
     let cluster = Setup::new(quorate(), 3).prepare();
     let start = |name: &str, value: &str| {
         let mut command = Command::new(quorate());

@@ -94,7 +94,7 @@ fn root_with_etcds_flags_or_as_an_archiver_writes_as_the_directorys_owner() {
 
 #[test]
 #[ignore = "needs root"]
-fn doctor_sees_files_that_the_owner_cannot_use_and_its_advice_mends_them() {
+fn doctor_sees_files_that_the_owner_cannot_use_and_its_advice_repairs_them() {
     let cluster = installed("");
     assert_serves(&cluster, SERVICE);
     for spoiled in ["-R root n1/*", "root n1/state/db"] {

@@ -223,7 +223,7 @@ async fn a_pause_and_a_stall_of_all_disks_are_no_stuck_threads() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_stuck_timeline_file_stops_neither_alarms_nor_token_recovery_nor_reloads() {
+async fn a_stuck_event_log_file_stops_neither_alarms_nor_token_recovery_nor_reloads() {
     let (cluster, _) = alone().await;
     cluster.quorate(&["auth", "init"]).success();
     let log = || cluster.last_lines(1, usize::MAX);

@@ -142,7 +142,7 @@ async fn an_archive_outlives_failovers_and_killed_followers_and_restores_a_lost_
     cluster.leader().await;
     assert_filled(&cluster, 300).await;
     assert_eq!(cluster.quorate(&["export"]).success(), before);
-    // `backup follow` is still running, and starts a new line in the archive for the restored
+    // `backup follow` is still running, and starts a new timeline in the archive for the restored
     // cluster.
     archive.await_put(&cluster, "restored").await;
     assert_eq!(archive.spans(&cluster)[1]["line"], 2);
@@ -317,7 +317,7 @@ async fn an_earlier_warning_does_not_hide_why_the_follower_has_stopped_archiving
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn disks_that_were_put_back_begin_a_new_line_although_their_log_has_grown_again() {
+async fn disks_that_were_put_back_begin_a_new_timeline_although_their_log_has_grown_again() {
     let (mut cluster, archive, follower) = started(1, "").await;
     cluster.kill(1);
     let copy = cluster.copy_aside(1);
@@ -363,7 +363,7 @@ async fn old_files_are_removed_and_the_kept_time_stays_covered() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn after_an_abandoned_restore_a_line_must_be_named_until_a_new_one_begins() {
+async fn after_an_abandoned_restore_a_timeline_must_be_named_until_a_new_one_begins() {
     let (mut cluster, archive, follower) = started(1, "").await;
     cluster.kill(1);
     let aside = cluster.move_aside(1);
@@ -377,7 +377,7 @@ async fn after_an_abandoned_restore_a_line_must_be_named_until_a_new_one_begins(
     let export = |more| run(archive.command(&cluster, &format!("export --from DEST {more}")));
     wait_until("the write in line 1", || export("--line 1").out.contains("production"));
     let refused = export("");
-    assert!(refused.code == Some(1) && refused.err.contains("--line: line 1"), "{}", refused.err);
+    assert!(refused.code == Some(1) && refused.err.contains("--line: timeline 1"), "{}", refused.err);
     assert!(export("--line 2").success().contains("abandoned"));
     drop(follower);
     let _follower = archive.follow(&cluster, "--new-line");

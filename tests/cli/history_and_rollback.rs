@@ -254,7 +254,7 @@ fn a_rollback_refuses_an_empty_prefix_and_the_backup_of_another_store() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     run(&cluster, "--timeout-ms 60000 put app/host staging").success();
     run(&cluster, "backup save DIR/backup").success();
-    // The same list of members gives the same cluster id, so only the store's number differs.
+    // The same list of members gives the same cluster id, so only the store id differs.
     cluster.kill(1);
     cluster.wipe(1);
     cluster.start_node(1);

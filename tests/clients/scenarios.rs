@@ -126,7 +126,7 @@ impl<'a> Stage<'a> {
                 }
             }
             while self.pauses.join_next().await.is_some() {}
-            self.mend().await;
+            self.repair().await;
         }
         assert!(failed.is_empty(), "{} of {}: {failed:#?}", failed.len(), scenarios.len());
     }
@@ -208,7 +208,7 @@ impl<'a> Stage<'a> {
                 }
             }
             ("kill all", _) => self.cluster.ids().into_iter().for_each(|id| self.cluster.kill(id)),
-            ("start", _) => self.mend().await,
+            ("start", _) => self.repair().await,
             // Wait until all nodes have applied the same entries.
             ("settle", _) => drop(self.cluster.settled().await),
             (_, "pause leader") => self.pause(time, true).await,
@@ -239,7 +239,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    async fn mend(&mut self) {
+    async fn repair(&mut self) {
         for id in self.cluster.ids() {
             if !self.cluster.is_running(id) {
                 self.cluster.start_node(id);

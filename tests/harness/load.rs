@@ -79,7 +79,7 @@ impl Load {
         Self { stop, is_slow, acked, sessions: running }
     }
 
-    /// Writes only a few times a second, which leaves the processor to other tests.
+    /// Writes only a few times a second, which leaves the CPU to other tests.
     pub fn slow_down(&self) {
         self.is_slow.store(true, Ordering::SeqCst);
     }

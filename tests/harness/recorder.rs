@@ -60,7 +60,7 @@ pub struct Hold {
     pub lock: &'static str,
     /// The holder's key.
     pub key: Bytes,
-    /// The revision of the grant, which the holder may use as its fencing number.
+    /// The revision of the grant, which the holder may use as its fencing token.
     pub fence: u64,
     /// When the grant arrived.
     pub from: u64,

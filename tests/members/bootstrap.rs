@@ -30,7 +30,7 @@ pub(crate) fn end_first_start(dir: &Path) {
     log.sync().unwrap();
 }
 
-/// Starts an empty node that does not wait for the other founders.
+/// Starts an empty node that does not wait for the other bootstrap members.
 pub(crate) fn start_without_waiting(cluster: &mut Cluster, id: u64) {
     cluster.start_node(id);
     wait_until("a first start", || cluster.data_dir(id).join("first-start").exists());
@@ -100,8 +100,8 @@ impl Site {
         self.nodes.insert(id, Running::start(&mut command));
     }
 
-    /// Lets these empty nodes found a store without the third, as they could in 0.8.0.
-    pub(super) fn found_without_third(&mut self, ids: [usize; 2]) {
+    /// Lets these empty nodes bootstrap a store without the third, as they could in 0.8.0.
+    pub(super) fn bootstrap_without_third(&mut self, ids: [usize; 2]) {
         for id in ids {
             self.start(id, THREE, &[]);
             wait_until("a first start", || self.path(id, "/first-start").exists());
@@ -294,9 +294,9 @@ async fn new_nodes_begin_once_the_missing_one_is_taken_out_of_their_lists() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_founder_that_the_others_began_without_takes_part_later() {
+async fn a_bootstrap_member_that_the_others_began_without_takes_part_later() {
     let mut site = Site::new();
-    site.found_without_third([1, 2]);
+    site.bootstrap_without_third([1, 2]);
     site.run(1, "put order 1");
     site.start(3, THREE, &[]);
     site.has_key(3).await;
@@ -368,7 +368,7 @@ async fn random_lists_never_make_two_clusters_that_acknowledge_writes() {
 /// Nodes 2 and 3 start a cluster without node 1, which has the data and then returns. `status` and
 /// `doctor` must report the split first, whichever node is asked.
 async fn split_is_reported(mut site: Site, expected: &str) {
-    site.found_without_third([2, 3]);
+    site.bootstrap_without_third([2, 3]);
     site.run(2, "put order 2");
     site.start(1, THREE, &[]);
     let is_split = || site.ask(1, "GET /metrics").1.contains("\nquorate_cluster_split 1\n");

@@ -133,7 +133,7 @@ async fn a_forced_move_needs_valid_addresses_and_an_operator() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_node_whose_cluster_does_not_answer_gives_up_and_founds_none() {
+async fn a_node_whose_cluster_does_not_answer_gives_up_and_bootstraps_none() {
     let mut cluster = Setup::new(quorate(), 1).prepare();
     let join = format!("[cluster]\njoin = [\"{}\"]\n", free_addresses(1)[0]);
     cluster.edit_config("[cluster]\n", &join);

@@ -31,7 +31,7 @@ impl Site {
         self.put(&ids, key).await
     }
 
-    /// Writes a key, and returns the number of the store.
+    /// Writes a key, and returns the store id.
     async fn put(&self, ids: &[usize], key: &str) -> u64 {
         self.at(ids[0], &format!("put {key} 1")).success();
         let has = || ids.iter().all(|id| self.stale(*id, key).0 == 200);
@@ -101,13 +101,13 @@ async fn a_new_member_of_a_second_store_does_not_overwrite_the_only_copy_of_the_
     site.kill(3);
     site.wipe(1);
     site.wipe(2);
-    site.found_without_third([1, 2]);
+    site.bootstrap_without_third([1, 2]);
     let second = site.put(&[1, 2], "second").await;
     site.at(1, &format!("member add 4 --peer {} --client {}", site.peers[4], site.clients[4]))
         .success();
     site.start(4, &[1, 2, 3, 4], &["--join", &site.clients[1].clone()]);
     site.put(&[1, 2, 4], "third").await;
-    // Node 3 has never met node 4, so only the store's number keeps them apart.
+    // Node 3 has never met node 4, so only the store id keeps them apart.
     site.start(3, THREE, &[]);
     site.meets(4, first).await;
     site.names_both(3, [first, second]).await;
@@ -140,7 +140,7 @@ async fn a_member_that_may_have_the_only_copy_of_a_store_is_removed_only_by_forc
     site.kill(3);
     site.wipe(1);
     site.wipe(2);
-    site.found_without_third([1, 2]);
+    site.bootstrap_without_third([1, 2]);
     let second = site.put(&[1, 2], "second").await;
     let assert_refused = |site: &Site| {
         for line in

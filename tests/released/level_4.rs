@@ -1,4 +1,4 @@
-//! Data that was stored at level 4 or later: a quota, a timeline, the plan of a rollback, and a
+//! Data that was stored at level 4 or later: a quota, an event log, the plan of a rollback, and a
 //! continuous backup. `etcd_flags.rs` opens the directories of members that etcd's flags started.
 
 use std::path::Path;
@@ -52,7 +52,7 @@ async fn assert_everything(cluster: &Cluster, expected: &Value) {
     let earlier: i64 = expected["earlier revision"].as_str().unwrap().parse().unwrap();
     assert_eq!(digest(cluster.endpoint(1), earlier).await, expected["earlier keys"]);
     let end = earlier + 41;
-    wait_until("the rollback in the timeline", || {
+    wait_until("the rollback in the event log", || {
         let events = cluster.quorate(&["events"]).out;
         events.contains(&format!(
             "rollback of \"b/\" to revision {earlier} has ended at revision {end}"

@@ -42,7 +42,7 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
 }
 
 #[test]
-fn the_json_of_a_cluster_with_one_version_has_the_newest_level_and_no_way_back() {
+fn the_json_of_a_cluster_with_one_version_has_the_newest_level_and_no_downgrade() {
     let cluster = Setup::new(quorate(), 1).start();
     cluster.quorate(&["put", "key", "value"]).success();
     let status: Value = serde_json::from_str(&cluster.quorate(&["status", "--json"]).out).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! * **Memory.** The cost is the rise of the process's peak, from `/proc`. The charge is the rise of the
 //!   peak of the parts that the node's metrics name. For held calls, what remains at rest counts too.
-//! * **Work.** The cost is the processor time that the node spends while one small put of another client
+//! * **Work.** The cost is the CPU time that the node spends while one small put of another client
 //!   waits. That does not grow when the machine is busy. Nothing excuses it, so it has no charge.
 //!
 //! Every case has enough calls to harm a node, but is cut short unless its ratio rises.
@@ -160,7 +160,7 @@ struct Gauges {
     peak_charge: AtomicU64,
     held_bytes: AtomicU64,
     wait_ms: AtomicU64,
-    /// The node's processor time when the current put was sent, or 0.
+    /// The node's CPU time when the current put was sent, or 0.
     put_since_ms: AtomicU64,
 }
 
@@ -451,7 +451,7 @@ impl Process {
         anonymous_bytes(self.child.id())
     }
 
-    /// The processor time: `utime` and `stime` in proc(5).
+    /// The CPU time: `utime` and `stime` in proc(5).
     fn work_ms(&self) -> u64 {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
         let stat = stat.expect("the process is not reaped yet");
@@ -460,7 +460,7 @@ impl Process {
         ticks * 1_000 / rustix::param::clock_ticks_per_second()
     }
 
-    /// Whether a thread runs, or waits for a processor or the disk: `state` in proc(5).
+    /// Whether a thread runs, or waits for a CPU or the disk: `state` in proc(5).
     fn has_work(&self) -> bool {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
         threads.into_iter().flatten().flatten().any(|thread| {

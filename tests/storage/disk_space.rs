@@ -237,7 +237,7 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     assert_eq!(client.get("key/7").await.unwrap().entry.unwrap().value.len(), 10_000);
 }
 
-/// Follows `docs/incidents/full-disk.md`, where nothing but the store's own keys can be deleted.
+/// Follows `docs/incidents/space.md`, where nothing but the store's own keys can be deleted.
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
@@ -260,7 +260,7 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
         .await;
         let assert_no_room = |cluster: &Cluster| {
             let (code, said) = cluster.quorate(&["snapshot"]).code_and_text();
-            assert!(code == Some(69) && said.contains("no room on its disk"), "{code:?} {said}");
+            assert!(code == Some(69) && said.contains("disk space for a checkpoint"), "{code:?} {said}");
         };
         assert_no_room(&cluster);
         if restarts {
@@ -324,7 +324,7 @@ async fn deleting_large_values_on_a_low_disk_starts_no_checkpoint_that_fills_it(
     }
 
     let (code, said) = cluster.quorate(&["snapshot"]).code_and_text();
-    assert!(code == Some(0) || said.contains("no room on its disk"), "{code:?} {said}");
+    assert!(code == Some(0) || said.contains("disk space for a checkpoint"), "{code:?} {said}");
     client.delete("small").await.unwrap();
     compact_all(&cluster, &client).await;
     until_writes_are_taken(&client).await;

@@ -56,7 +56,7 @@ async fn a_page_opened_after_a_failover_says_what_happened() {
     browser.until("document.querySelector('button[aria-label=Continue]')").await;
     assert!(browser.value(STEP).await.to_string().contains("hears no leader"));
     let first = browser.value("document.querySelector('.steps span').textContent").await;
-    assert_eq!(first, format!("The last sign of life from the leader, n{new}."));
+    assert_eq!(first, format!("The last message from the leader, n{new}."));
     assert_eq!(browser.value(HEALTH).await, "replay");
     assert_eq!(browser.value(MOST_CROWNS).await, 1);
 

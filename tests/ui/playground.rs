@@ -17,7 +17,7 @@ async fn type_command(browser: &mut Browser, command: &str) {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
-async fn a_cluster_is_broken_with_the_mouse_and_mended() {
+async fn a_cluster_is_broken_with_the_mouse_and_repaired() {
     let mut browser = Browser::start().await;
     let playground = Playground::start(quorate(), &[]);
     browser.look(Look { width: 1280, height: 800, dark: true }).await;

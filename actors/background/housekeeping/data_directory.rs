@@ -1,6 +1,6 @@
-//! Checks that the data directory is still the node's own, and saves the timeline and the notes there.
-//! These jobs share a thread, because each write must directly follow a check: nothing may be saved
-//! into a directory that was replaced.
+//! Checks that the data directory is still the node's own, and saves the event log and the notes
+//! there. These jobs share a thread, because each write must directly follow a check: nothing may
+//! be saved into a directory that was replaced.
 
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use super::INTERVAL;
 use super::damaged_values::Values;
 use super::node_files::{NodeFiles, Notes};
 use crate::applied_state::SharedState;
-use crate::events::timeline::Unsaved;
+use crate::events::event_log::Unsaved;
 use crate::node_status::NodeStatus;
 use crate::runtime::clock::unix_ms;
 use crate::runtime::tasks;
@@ -22,7 +22,7 @@ const ARCHIVES_INTERVAL: Duration = Duration::from_secs(60);
 struct DataDirectory {
     files: Arc<dyn NodeFiles>,
     node_status: Arc<NodeStatus>,
-    /// Whether the timeline's file must be written anew.
+    /// Whether the event log's file must be written anew.
     wants_all_records: bool,
     /// The notes in the node's file, and when it was written.
     saved: (Notes, Instant),
@@ -87,11 +87,11 @@ impl DataDirectory {
         if !is_last_time
             && node_status.with_signs(|it| it.lacks_bytes || it.inode_shortage.is_some())
         {
-            self.wants_all_records |= self.files.save_timeline(Unsaved::More(Vec::new()));
+            self.wants_all_records |= self.files.save_event_log(Unsaved::More(Vec::new()));
             return;
         }
         let records = node_status.event_store.take_unsaved(self.wants_all_records, INTERVAL);
-        self.wants_all_records = records.is_none_or(|it| self.files.save_timeline(it));
+        self.wants_all_records = records.is_none_or(|it| self.files.save_event_log(it));
         let archives = node_status.findings.get().archives.clone();
         let notes = Notes { archives, copies: node_status.shared.comparison.copies() };
         let (saved, at) = &self.saved;

@@ -3,7 +3,7 @@
 //!
 //! | thread | jobs | waits for |
 //! |---|---|---|
-//! | `checkup` | checks the data directory, and then saves the timeline and the notes | that directory |
+//! | `checkup` | checks the data directory, and then saves the event log and the notes | that directory |
 //! | `reload` | reloads certificates, keys and secrets, and checks that the node could restart | their files |
 //! | `recovery` | answers `quorate auth recover` | its request file, and the cluster |
 //! | `alarms` | checks the tokens' shares, and logs the alarms | the state's lock |

@@ -5,7 +5,7 @@ use quorate_core::health::Archives;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::{Membership, NodeId};
 
-use crate::events::timeline::{Earlier, Unsaved};
+use crate::events::event_log::{Earlier, Unsaved};
 use crate::settings::Settings;
 
 /// Checks a node's files with the same code as at startup. Every call may block.
@@ -34,12 +34,12 @@ pub trait NodeFiles: Send + Sync {
     /// Answers that request.
     fn answer(&self, request: &TokenRequest, result: Result<(), String>);
 
-    /// Reads the timeline of the node's earlier runs.
-    fn load_timeline(&self) -> Earlier;
+    /// Reads the event log of the node's earlier runs.
+    fn load_event_log(&self) -> Earlier;
 
-    /// Saves timeline records, and notes that the node still runs. Returns whether the next call must
-    /// be given all records, as after a failure.
-    fn save_timeline(&self, records: Unsaved) -> bool;
+    /// Saves event log records, and notes that the node still runs. Returns whether the next call
+    /// must be given all records, as after a failure.
+    fn save_event_log(&self, records: Unsaved) -> bool;
 
     /// Reads the notes that the node saved in its earlier runs.
     fn load_notes(&self) -> Notes;

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use quorate_protocol::store::TokenRequest;
-use quorate_protocol::wire::client::rights::told;
+use quorate_protocol::wire::client::rights::audit_summary;
 use quorate_protocol::wire::client::{AccessOp, Grant, Token};
 use quorate_state::kv::WriteOp;
 
@@ -53,7 +53,7 @@ async fn replace(
         return Err(format!("a token's name has 1 to {} bytes and no spaces", Token::NAME_BYTES));
     }
     gateway.catch_up().await.map_err(|failure| failure.message)?;
-    let tokens = gateway.state.access.get().map(|(access, _)| access.told().tokens);
+    let tokens = gateway.state.access.get().map(|(access, _)| access.listing().tokens);
     if let Some(lost) =
         revoke.as_ref().filter(|it| !tokens.iter().flatten().any(|token| token.name == **it))
     {
@@ -78,7 +78,7 @@ async fn change(
 ) -> Result<(), String> {
     let access = gateway.state.access.get();
     let token = access.and_then(|(access, _)| access.admin_except(except));
-    let act = AuditedAction::local(node_status, &told(&op), user);
+    let act = AuditedAction::local(node_status, &audit_summary(&op), user);
     let outcome = gateway.forward(Call::Write { token, op: WriteOp::Access(Box::new(op)) }).await;
     act.ended(outcome.index, outcome.result.as_ref().map(drop));
     outcome.result.map(drop).map_err(|failure| failure.message)

@@ -12,7 +12,7 @@ use quorate_core::wal::ScrubStep;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
-use crate::events::timeline;
+use crate::events::event_log;
 use crate::gateway::forward::local::Local;
 use crate::node_status::NodeStatus;
 use crate::runtime::tasks;
@@ -79,5 +79,5 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, local: Local) {
 /// Reports a finding or its cure at once. A small state is cured before the alarms are next looked at.
 fn announce(node_status: &NodeStatus, what: &str) {
     log::warn!("state: this node {what}");
-    node_status.event_store.record(timeline::ALARM, format!("n{} {what}.", node_status.node()));
+    node_status.event_store.record(event_log::ALARM, format!("n{} {what}.", node_status.node()));
 }

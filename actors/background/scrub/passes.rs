@@ -11,15 +11,15 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::StateFiles;
 use crate::gateway::forward::local::Local;
-use crate::messages::MendLog;
+use crate::messages::RepairLog;
 use crate::node_status::NodeStatus;
 
 /// The pause before each pass.
 const PAUSE: Duration = Duration::from_secs(20);
-/// The processor time and the elapsed time of one turn. The latter limits the load on the disk.
+/// The CPU time and the elapsed time of one turn. The latter limits the load on the disk.
 const TURN_WORK: Duration = Duration::from_millis(4);
 const TURN_TIME: Duration = Duration::from_millis(20);
-/// The rest after a turn, as a multiple of its processor time. That makes 0.5 % of a core.
+/// The rest after a turn, as a multiple of its CPU time. That makes 0.5 % of a core.
 const RESTS: u32 = 200;
 
 enum Part {
@@ -93,7 +93,7 @@ impl Passes {
             }
             Part::Log => match files.scrub_log() {
                 ScrubStep::Part | ScrubStep::Opened(_) => {}
-                ScrubStep::Doubt(place) => log_store.do_send(MendLog(place)),
+                ScrubStep::Doubt(place) => log_store.do_send(RepairLog(place)),
                 ScrubStep::End => return Ok(false),
             },
         }

@@ -82,7 +82,7 @@ fn set_aside(
     // The snapshot needs room too.
     let needed = 2 * summary.state_bytes + state.history().bytes();
     if node_status.shared.is_directory_lost() || !node_status.space.has_plenty_for(needed) {
-        return Err(io::Error::other("the disk has no room for it"));
+        return Err(io::Error::other("there is too little disk space"));
     }
     let pieces =
         Writer::new(state, node_status.cluster(), node_status.cluster_id(), node_status.version());

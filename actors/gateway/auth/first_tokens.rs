@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_protocol::wire::client::rights::told;
+use quorate_protocol::wire::client::rights::audit_summary;
 use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Role, Token, TokenHash};
 use quorate_state::kv::{Access, WriteOp};
 use tokio::time::sleep;
@@ -24,7 +24,7 @@ pub async fn require(gateway: Arc<Gateway>) {
 
 async fn step(gateway: &Gateway, access: &Access, first: &FirstTokens) -> Result<(), String> {
     let op = next_change(access, first);
-    let what = told(&op);
+    let what = audit_summary(&op);
     change(gateway, access, WriteOp::Access(Box::new(op))).await?;
     log::info!("audit: cluster.first_token_file: {what}: done");
     Ok(())

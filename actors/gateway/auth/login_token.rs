@@ -18,7 +18,7 @@ use crate::gateway::auth::authenticator::Authenticator;
 use crate::runtime::clock::unix_ms;
 
 /// The token that a login of the user `name` returns; `None` if the user is gone. It has no store
-/// suffix while the store has no number.
+/// suffix while the store has no id.
 pub fn issue(name: &str, secret: String, authenticator: &Authenticator) -> Option<String> {
     let store = authenticator.node_status.store();
     if !authenticator.logins.expire() {

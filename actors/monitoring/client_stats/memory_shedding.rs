@@ -15,7 +15,7 @@ use quorate_state::kv::in_words;
 
 use super::{ClientStats, Meter};
 use crate::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose, ROUND};
-use crate::events::timeline;
+use crate::events::event_log;
 use crate::node_status::NodeStatus;
 use crate::node_status::space::Shortage;
 use crate::runtime::logging::Repeated;
@@ -60,7 +60,7 @@ async fn close_slow_readers(client_stats: &ClientStats, connections_shed: &Count
                 in_words(meter.account().bytes(Purpose::Lists))
             );
             log::info!("memory: {text}");
-            node_status.event_store.record(timeline::MEMORY, text);
+            node_status.event_store.record(event_log::MEMORY, text);
             connections_shed.inc();
             meter.reset();
         }
@@ -87,7 +87,7 @@ async fn close_largest(client_stats: &ClientStats, connections_shed: &Counter) {
             if warnings.is_due("closed") {
                 log::warn!("memory: {text} `quorate top` shows what clients hold");
             }
-            node_status.event_store.record(timeline::MEMORY, text);
+            node_status.event_store.record(event_log::MEMORY, text);
             connections_shed.inc_by(chosen.len() as u64);
             node_status
                 .memory()

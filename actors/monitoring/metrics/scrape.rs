@@ -211,7 +211,7 @@ impl Collector for ProcessUse {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let cpu = ConstCounter::new(self.cpu_seconds);
         let name = "process_cpu";
-        let help = "Processor time used";
+        let help = "CPU time used";
         let kind = cpu.metric_type();
         cpu.encode(encoder.encode_descriptor(name, help, Some(&Unit::Seconds), kind)?)?;
         let memory = "process_resident_memory_bytes";

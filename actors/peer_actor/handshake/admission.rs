@@ -8,7 +8,7 @@ use quorate_protocol::types::{Member, StoreId};
 use super::refused;
 use crate::node_status::NodeStatus;
 
-/// The header in which each side sends its store's number, or 0.
+/// The header in which each side sends its store id, or 0.
 pub const STORE_HEADER: &str = "x-quorate-store";
 
 /// Begins the payload of the ping by which a dialler sends a number that it has learned since.
@@ -25,7 +25,7 @@ pub(crate) fn store_ping(store: StoreId) -> Bytes {
     [STORE_PING, store.0.to_string().as_bytes()].concat().into()
 }
 
-/// The store's number, if a ping has one.
+/// The store id, if a ping has one.
 #[must_use]
 pub fn store_in_ping(payload: &[u8]) -> Option<StoreId> {
     payload.strip_prefix(STORE_PING).map(store_in)

@@ -1,4 +1,4 @@
-//! Stops a node that has founded its cluster again after losing its disk.
+//! Stops a node that has bootstrapped its cluster again after losing its disk.
 
 use quorate_core::wire::peer::PeerHello;
 use quorate_protocol::types::Index;
@@ -25,10 +25,10 @@ pub async fn stop_if_fenced(
         peer.added > Some(Index(0))
     } else {
         // A restore or a takeover gives a cluster a new id, so this peer may be a fellow member too.
-        settings.has_founded
+        settings.has_bootstrapped
     };
     if was_always_alone && is_fellow {
-        let why = quorate_core::start::founded_again(
+        let why = quorate_core::start::bootstrapped_again(
             &hello.map_or("a member of etcd".to_owned(), |it| format!("node {}", it.from)),
         );
         node_status.metadata.write(Write::Fenced(why));

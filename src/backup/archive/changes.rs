@@ -42,7 +42,7 @@ pub struct Reached {
     pub knows_author: bool,
 }
 
-/// One line of an archive.
+/// One timeline of an archive.
 pub struct ArchivedChanges<'a> {
     observer: &'a dyn Observer,
     reader: Reader,
@@ -51,10 +51,10 @@ pub struct ArchivedChanges<'a> {
 }
 
 impl<'a> ArchivedChanges<'a> {
-    /// Opens the line that `source` names, or that has its moment, or else the newest.
+    /// Opens the timeline that `source` names, or that has its moment, or else the newest.
     ///
     /// # Errors
-    /// If `source` is not an archive, cannot be read, or several lines could be meant.
+    /// If `source` is not an archive, cannot be read, or several timelines could be meant.
     pub fn open(observer: &'a dyn Observer, source: &BackupInput<'_>) -> Result<Self, Error> {
         let path = source.path.to_string_lossy();
         if !is_archive(source.path) {
@@ -75,7 +75,7 @@ impl<'a> ArchivedChanges<'a> {
             message: format!("the archive {}: {}", reader.storage.place(), failed.message),
             ..failed
         })?;
-        observer.note(&format!("reading line {} of the archive", timeline.number));
+        observer.note(&format!("reading timeline {} of the archive", timeline.number));
         Ok(Self { observer, reader, catalog, timeline })
     }
 
@@ -135,7 +135,7 @@ impl<'a> ArchivedChanges<'a> {
                 break;
             }
         }
-        let text = format!("the archive {} has no base to read", self.reader.storage.place());
+        let text = format!("the archive {} has no full backup to read", self.reader.storage.place());
         let end = walk.end.ok_or_else(|| Error::new(Cause::Damaged, text))?;
         Ok(Reached { end, knows_author: walk.knows_author })
     }

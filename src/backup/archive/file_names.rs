@@ -14,7 +14,7 @@ use quorate_protocol::types::{Index, StoreId};
 const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 /// Identifies a timeline: the part of an archive that has one store's files. A later store's
-/// timeline has a higher number. Flags, messages and folder names call it a "line".
+/// timeline has a higher number. Flags, folder names and `backup show` call it a "line".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TimelineId {
     pub(super) number: u64,

@@ -100,7 +100,7 @@ pub(super) fn faults(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
         |timeline| spans.iter().any(|span| span.timeline == timeline && catalog.ends_with(span));
     if faults.is_empty() && !catalog.newest_timelines().into_iter().all(is_whole) {
         faults.push(
-            "its newest files have no base, unless an archiver is still writing one".to_owned(),
+            "its newest files have no full backup, unless an archiver is writing one".to_owned(),
         );
     }
     faults
@@ -114,7 +114,7 @@ fn without_base(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
             (catalog.earliest(timeline), spans.iter().find(|it| it.timeline == timeline)?);
         let is_long = earliest.time_ms + 600_000 < first.begin.time_ms;
         (is_long && earliest.revision < first.begin.revision).then(|| {
-            format!("the logs from {earliest} to {} have no base: was one removed?", first.begin)
+            format!("the logs from {earliest} to {} have no full backup: was one removed?", first.begin)
         })
     };
     catalog.timelines().into_iter().filter_map(of_timeline).collect()

@@ -67,7 +67,7 @@ fn read_from(
         )?;
     let (revision, timeline) = (state.revision(), span.timeline.number);
     observer.note(&format!(
-        "taking revision {revision} from line {timeline}, which reaches {}",
+        "taking revision {revision} from timeline {timeline}, which reaches {}",
         span.end
     ));
     let state = state.nameless();
@@ -215,7 +215,7 @@ fn last_access(
     let mut locked = None;
     let (found, unread) = loop {
         let Some(span) = catalog.spans(timeline).pop() else { break (None, Some(String::new())) };
-        let base = *span.bases.last().expect("a span begins with a base");
+        let base = *span.bases.last().expect("a span begins with a full backup");
         let choice = Choice { span, base, window: None };
         let attempt = attempt(reader, &mut catalog, (&choice, Goal::Newest), &mut locked, |_| {})?;
         if let Some((_, Replay { state, .. })) = attempt {
@@ -227,8 +227,8 @@ fn last_access(
     if let Some(after) = unread {
         let why = if locked.is_some() { "need another key" } else { "are damaged or missing" };
         warn(&format!(
-            "files of line {} {why}, so its revocations{after} are unknown: check the tokens and \
-             users that come back",
+            "files of timeline {} {why}, so its revocations{after} are unknown: check the tokens \
+             and users that come back",
             timeline.number
         ));
     }

@@ -76,7 +76,7 @@ impl Catalog {
             [timeline] => Ok(timeline),
             [] if named.is_none() => Err(self.not_covered(&self.all_spans(), goal)),
             [] => {
-                let text = format!("it has no such line, only {}", self.list(&self.timelines()));
+                let text = format!("it has no such timeline, only {}", self.list(&self.timelines()));
                 Err(Error::new(Cause::NotCovered, text))
             }
             _ => Err(Error::new(Cause::SeveralLines, self.question(&timelines))),
@@ -86,7 +86,7 @@ impl Catalog {
     /// Asks for one of several timelines.
     pub(super) fn question(&self, timelines: &[TimelineId]) -> String {
         format!(
-            "several histories could be meant, so choose one with --line: {}",
+            "several timelines could be meant, so choose one with --line: {}",
             self.list(timelines)
         )
     }
@@ -96,7 +96,7 @@ impl Catalog {
             // Two stores that begin at once get the same number.
             let is_unique = timelines.iter().filter(|it| it.number == timeline.number).count() == 1;
             let name =
-                if is_unique { format!("line {}", timeline.number) } else { timeline.to_string() };
+                if is_unique { format!("timeline {}", timeline.number) } else { timeline.to_string() };
             format!("{name}, from {} to {}", self.earliest(*timeline), self.latest(*timeline))
         };
         timelines.iter().map(describe).collect::<Vec<_>>().join("; ")
@@ -144,15 +144,15 @@ impl Catalog {
         let moments: Vec<String> = moments.map(|moment| moment.to_string()).collect();
         let why = match before.and_then(|span| self.break_after(span)) {
             Some(why) => format!("{why}. "),
-            None if matches!(goal, Goal::Newest) => "its newest files have no base. ".to_owned(),
+            None if matches!(goal, Goal::Newest) => "its newest files have no full backup. ".to_owned(),
             None => String::new(),
         };
         let text = match &moments[..] {
             [] if self.all_spans().is_empty() => {
-                "it has no base, so nothing can be restored".to_owned()
+                "it has no full backup, so nothing can be restored".to_owned()
             }
             [] => {
-                format!("that line has no base. --line can name {}", self.list(&self.timelines()))
+                format!("that timeline has no full backup. --line can name {}", self.list(&self.timelines()))
             }
             [one] => format!("{why}The nearest moment that --to can name is {one}"),
             both => {

@@ -92,7 +92,8 @@ fn merged<T: Clone + PartialEq>(own: &T, start: Option<&T>, end: Option<&T>) -> 
     if start.is_none() || start == end || end == Some(own) {
         return Some(own.clone());
     }
-    // If two lines have changed it differently, each version may be one that the other has revoked.
+    // If two timelines have changed it differently, each version may be one that the other has
+    // revoked.
     end.filter(|_| start == Some(own)).cloned()
 }
 
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn another_line_revokes_only_what_it_has_had() {
+    fn another_timeline_revokes_only_what_it_has_had() {
         let table = |tokens: &[(&str, u8)]| with_tokens(Mode::Require, tokens);
         let own = table(&[("admin", 1), ("leaked", 2), ("own", 3), ("both", 5)]);
         let start = table(&[("admin", 1), ("leaked", 2), ("both", 4)]);

@@ -63,7 +63,7 @@ pub struct FollowArgs {
     /// How soon each write should reach the archive. A lag six times as long raises an alarm
     #[arg(long, value_name = "TIME", value_parser = within, default_value = "10s")]
     pub within: u64,
-    /// Let this cluster take over the archive from another store, or begin it anew if it is gone
+    /// Start a new timeline: take over the archive from another store, or recreate a lost archive
     #[arg(long)]
     pub new_line: bool,
     /// Go on in clear text, although the archive is encrypted
@@ -114,7 +114,7 @@ pub struct RestoreArgs {
     /// The archive's revision or time to restore: 14:02, -10m or a full date [default: the newest]
     #[arg(long, value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
     pub to: Option<Then>,
-    /// The archive's line to read, if several could be meant; `backup show` lists them
+    /// The archive's timeline to read, if several could be meant; `backup show` lists them
     #[arg(long, value_name = "LINE")]
     pub line: Option<String>,
     /// The private key
@@ -124,7 +124,7 @@ pub struct RestoreArgs {
     /// the same `data_dir`]
     #[arg(long, value_parser = node_id)]
     pub id: Option<u64>,
-    /// Make the configuration's one node a cluster by itself, although it had peers. Use this on
+    /// Bootstrap a cluster of the configuration's only node, although it had peers. Use this on
     /// one machine only
     #[arg(long)]
     pub single_node: bool,

@@ -33,7 +33,7 @@ pub struct HistoryArgs {
     /// Read this archive instead of the cluster's history. No cluster is needed
     #[arg(long, value_name = "ARCHIVE")]
     pub from: Option<PathBuf>,
-    /// The archive's line to read, if several could be meant; `backup show` lists them
+    /// The archive's timeline to read, if several could be meant; `backup show` lists them
     #[arg(long, value_name = "LINE", requires = "from")]
     pub line: Option<String>,
     /// The private key of an encrypted archive

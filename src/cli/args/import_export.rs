@@ -28,7 +28,7 @@ pub struct CellArgs {
     /// Take the first line of a table as a record, although it looks like a header or a title
     #[arg(long, conflicts_with = "header")]
     pub no_header: bool,
-    /// Skip all keys that expire. Otherwise only those are skipped whose time is over or unknown
+    /// Skip all keys that expire. By default, only keys whose expiry is past or unknown are skipped
     #[arg(long)]
     pub skip_leased: bool,
 }
@@ -91,7 +91,7 @@ pub struct ExportArgs {
     #[arg(long, value_name = "WHEN", value_parser = super::rollback::then, allow_hyphen_values = true)]
     #[arg(requires = "from", conflicts_with_all = ["revision", "at"])]
     pub to: Option<super::Then>,
-    /// The archive's line to read, if several could be meant; `backup show` lists them
+    /// The archive's timeline to read, if several could be meant; `backup show` lists them
     #[arg(long, value_name = "LINE", requires = "from")]
     pub line: Option<String>,
     /// The private key of an encrypted backup

@@ -166,8 +166,8 @@ pub struct IncrArgs {
     /// The amount to add; may be negative
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub by: i64,
-    /// Remove the key after this time, such as 30s, 5m or 2h. A key that expires already keeps its
-    /// own time
+    /// Remove the key after this time, such as 30s, 5m or 2h. A key that already has a time to
+    /// live keeps that time
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     pub ttl: Option<u64>,
     /// Whether to decode escape sequences

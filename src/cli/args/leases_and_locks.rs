@@ -78,7 +78,7 @@ pub struct LockArgs {
     /// Show the last run under --once-per, and when the next one is due
     #[arg(long, conflicts_with_all = ["command", "wait", "list", "once_per", "force"])]
     pub last_run: bool,
-    /// How many clients may hold the lock at once. Another number than the holders' is refused
+    /// How many clients may hold the lock at once. All holders must give the same number
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1)]
     pub slots: usize,
     /// The longest time to wait for the lock; 0 does not wait [default: no limit]
@@ -94,8 +94,8 @@ pub struct LockArgs {
     /// and elections, including those of etcd's API
     #[arg(long, conflicts_with_all = ["command", "wait"])]
     pub list: bool,
-    /// The command to run, after `--`. It gets the fencing number in QUORATE_FENCE, and is
-    /// terminated if the lock is lost. Without a command, print the number and hold the lock until
+    /// The command to run, after `--`. It gets the fencing token in QUORATE_FENCE, and is
+    /// terminated if the lock is lost. Without a command, print the token and hold the lock until
     /// interrupted
     #[arg(last = true)]
     pub command: Vec<String>,

@@ -52,7 +52,7 @@ pub enum MemberCommand {
         /// The node's new address for clients, as host:port
         #[arg(long, value_parser = address)]
         client: Option<String>,
-        /// Proceed even if the address is another member's, or a wrong one would end the quorum
+        /// Proceed even if the address is another member's, or a wrong address would lose the quorum
         #[arg(long)]
         force: bool,
     },

@@ -247,7 +247,7 @@ pub enum Command {
     },
     /// Show who uses the cluster, the busiest keys and the slowest requests
     Top(TopArgs),
-    /// Show what has happened: alarms, elections, large deletes and operators' actions
+    /// Show the event log: alarms, elections, large deletes and operators' actions
     Events(EventsArgs),
     /// List the members
     Members,

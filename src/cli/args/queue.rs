@@ -16,7 +16,7 @@ pub enum QueueCommand {
         /// List only the queues whose names begin with this
         prefix: Option<String>,
     },
-    /// Count a queue's items. The dead ones include those in NAME/dead
+    /// Count a queue's items. Dead items include those in its dead-letter queue NAME/dead
     Count {
         /// The queue's name
         name: String,

@@ -57,7 +57,7 @@ pub struct RollbackArgs {
     #[arg(long)]
     pub missing_only: bool,
     /// Also change keys that have a lease, or were deleted and written again; allow removing all keys.
-    /// With --missing-only, give new numbers to items of queues whose own are in use
+    /// With --missing-only, renumber queue items whose old numbers are in use
     #[arg(long)]
     pub force: bool,
     /// List every key that would change, and write nothing
@@ -66,7 +66,7 @@ pub struct RollbackArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
-    /// The archive's line to read, if several could be meant; `backup show` lists them
+    /// The archive's timeline to read, if several could be meant; `backup show` lists them
     #[arg(long, value_name = "LINE", requires = "from")]
     pub line: Option<String>,
     /// The private key of an encrypted backup

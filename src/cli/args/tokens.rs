@@ -56,7 +56,7 @@ pub struct RecoverTokenArgs {
 /// The subcommands of `token`.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token and print it. It cannot be shown again
+    /// Create a token and print it. The token cannot be shown again
     Create(CreateArgs),
     /// Add rights to a token, also on its open connections
     Grant(TokenGrantArgs),
@@ -128,10 +128,10 @@ pub struct TokenKeys {
     /// token without a prefix, queue, lock or election has all keys
     #[arg(long, value_name = "P")]
     pub prefix: Vec<String>,
-    /// Like --prefix, but it may end within a name: team1 also covers team10/
+    /// Like --prefix, but the prefix may end within a name: team1 also covers team10/
     #[arg(long, value_name = "P")]
     pub partial_prefix: Vec<String>,
-    /// Allow this queue and its dead queue NAME/dead; may be repeated
+    /// Allow this queue and its dead-letter queue NAME/dead; may be repeated
     #[arg(long, value_name = "NAME")]
     pub queue: Vec<String>,
     /// Allow this lock; may be repeated

@@ -1,4 +1,4 @@
-//! `events`: the timelines of all nodes, merged.
+//! `events`: the event logs of all nodes, merged.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub fn events(common: &Common, args: &EventsArgs) -> Result<(), Failed> {
     let mut nodes = HttpNodes::new(common)?;
     let since_ms = args.since.as_ref().map_or(0, |time| {
-        // Without a leader, use this machine's clock: the timeline must also work in an outage.
+        // Without a leader, use this machine's clock: the event log must also work in an outage.
         revision_at_time::place(&mut nodes, time)
             .map_or(time.local.timestamp().as_millisecond(), |it| it.time_ms)
     });

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use quorate_node::founding::is_from_flags;
+use quorate_node::bootstrap::is_from_flags;
 use quorate_node::start::Launcher;
 use quorate_protocol::types::NodeId;
 use quorate_tools::files::LOCAL_CONFIG;

@@ -58,12 +58,12 @@ pub const KEYS: &[Key] = &[
     key(
         "cluster.first_token_file",
         Kind::File(""),
-        "A file with the first admin token, or with its hash as sha256:HEX. The node then serves nobody until tokens are required. If they are not at its start, it creates this token unless the store has an admin, creates the token in join.token beside this configuration, and requires tokens.",
+        "A file with the first admin token, or with its hash as sha256:HEX. The node then serves nobody until tokens are required. If tokens are not yet required when the node starts, it creates this token unless the store has an admin, creates the token in join.token beside this configuration, and requires tokens.",
     ),
     key(
         "cluster.join",
         Kind::List,
-        "Client addresses (host:port) of a running cluster. A node with an empty data directory joins that cluster instead of starting a new one. It takes part once you add it with `quorate member add`.",
+        "Client addresses (host:port) of a running cluster. A node with an empty data directory joins that cluster instead of bootstrapping a new one. The node takes part once you add it with `quorate member add`.",
     )
     .changes(Change::WithoutRestart),
     key(
@@ -75,7 +75,7 @@ pub const KEYS: &[Key] = &[
     key(
         "cluster.join_listed",
         Kind::Bool(false),
-        "Whether an empty node joins the other [[node]]s if they already run a cluster, as with cluster.join. Otherwise it exits if they do not expect it. Either way, only all listed nodes together start a new cluster.",
+        "Whether an empty node joins the other [[node]]s if they already run a cluster, as with cluster.join. Otherwise the node exits if that cluster does not expect it. Either way, bootstrapping a new cluster needs all listed nodes.",
     )
     .changes(Change::WithoutRestart),
     key(
@@ -213,17 +213,17 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.min_free_bytes",
         int(256 * MIB, 0, u64::MAX, "bytes"),
-        "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is up to an eighth above this value. Leave room for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. Few free inodes have the same effect. With 0, writes are never refused and a full disk stops the node.",
+        "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is up to an eighth above this value. Leave enough disk space for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. Few free inodes have the same effect. With 0, writes are never refused and a full disk stops the node.",
     ),
     key(
         "storage.allow_tmpfs",
         Kind::Bool(false),
-        "Whether the data directory may be in memory (tmpfs or ramfs), where a reboot erases all writes. Its files take memory that the node does not count, so lower runtime.memory_bytes by the size of that file system. Trials and etcd's flags do not need this.",
+        "Whether the data directory may be in memory (tmpfs or ramfs), where a reboot erases all writes. The directory's files take memory that the node does not count, so lower runtime.memory_bytes by the size of that file system. Trials and etcd's flags do not need this.",
     ),
     key(
         "storage.quota_bytes",
         int(0, 0, u64::MAX, "bytes"),
-        "At this size the store refuses writes that add data, apart from small overwrites, until there is room. Each key counts its length, its value and 448 bytes; leases, sessions and tokens count too. The lowest quota among the members applies. With 0, a node's quota is half of runtime.memory_bytes, less 48 MiB.",
+        "At this size the store refuses writes that add data, apart from small overwrites, until it is below the quota again. Each key counts its length, its value and 448 bytes; leases, sessions and tokens count too. The lowest quota among the members applies. With 0, a node's quota is half of runtime.memory_bytes, less 48 MiB.",
     ),
     key(
         "storage.history_bytes",
@@ -235,7 +235,7 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.history_ms",
         int(900_000, 0, 86_400_000, "milliseconds"),
-        "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow; status and doctor warn if they do not. The latest large delete may also use the free part of the quota for this long. Kubernetes needs ten minutes.",
+        "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow; status and doctor warn if the history is shorter. The latest large delete may also use the free part of the quota for this long. Kubernetes needs ten minutes.",
     )
     .agreed(),
     key(
@@ -246,13 +246,13 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.key_bytes",
         int(4_096, 1, super::LONGEST_KEY_BYTES, "bytes"),
-        "The longest key. With etcd.name, the default is 64 KiB, as far as limits.request_bytes leaves room for that.",
+        "The longest key. With etcd.name, the default is 64 KiB, as far as limits.request_bytes allows.",
     )
     .agreed(),
     key(
         "limits.value_bytes",
         int(1_536 * KIB, 1, 64 * MIB, "bytes"),
-        "The longest value, including the result of an append. The effective limit stays 128 KiB below this key's maximum, so that a value fits into a message. The default shrinks, down to 1 MiB, if limits.request_bytes has no room for it.",
+        "The longest value, including the result of an append. The effective limit stays 128 KiB below this key's maximum, so that a value fits into a message. The default shrinks, down to 1 MiB, if limits.request_bytes is too small for such a value.",
     )
     .agreed(),
     key(
@@ -288,7 +288,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
-        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. A limit of the same size applies to large HTTP and gRPC requests; further ones wait for their turn.",
+        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. The limit always allows four requests. A limit of the same size applies to large HTTP and gRPC requests; further ones wait for their turn.",
     )
     .if_unset(Unset::FitsMemory),
     key(
@@ -466,13 +466,13 @@ pub const KEYS: &[Key] = &[
     key(
         "jwt.claim",
         Kind::Text { optional: true },
-        "The claim that holds a JWT's subject, in place of `sub`. Choose one that its holder cannot change. An address that the issuer marks as unverified is refused.",
+        "The claim that holds a JWT's subject, in place of `sub`. Choose a claim that the JWT's holder cannot change. An address that the issuer marks as unverified is refused.",
     )
     .agreed(),
     key(
         "jwt.names",
         Kind::List,
-        "Rules such as \"system:serviceaccount:*=k8s:*\". The first that matches a JWT's subject names the token or user whose rights it gets, and other subjects are refused. A subject may end with *, and a * in the name stands for the same text. Only a name without * can be that of an admin. Required with jwt.keys.",
+        "Rules such as \"system:serviceaccount:*=k8s:*\". The first rule that matches a JWT's subject names the token or user whose rights the JWT gets, and other subjects are refused. A subject may end with *, and a * in the name stands for the same text. Only a name without * can be that of an admin. Required with jwt.keys.",
     )
     .agreed(),
     key(
@@ -549,7 +549,7 @@ pub const KEYS: &[Key] = &[
     key(
         "etcd.version",
         Kind::Version("3.6.6"),
-        "The version that the node reports to etcd's clients. Some of them choose features by it.",
+        "The version that the node reports to etcd's clients. Some clients choose features by this version.",
     ),
     key(
         "etcd.name",
@@ -587,7 +587,7 @@ pub const KEYS: &[Key] = &[
     key(
         "runtime.memory_bytes",
         int(0, 0, u64::MAX, "bytes"),
-        "How much memory the node may use. The default quota follows from it, and below 16 GiB the defaults of several limits shrink. With 0 it is the limit of the node's cgroup, or else the machine's memory. Set it if the node shares that memory with other programs. An embedded node takes a quarter of that memory, and at most 2 GiB.",
+        "How much memory the node may use. The default quota follows from it, and below 16 GiB the defaults of several limits shrink. With 0, the node uses the limit of its cgroup, or else the machine's memory. Set it if the node shares that memory with other programs. An embedded node takes a quarter of that memory, and at most 2 GiB.",
     ),
     key(
         "runtime.threads",

@@ -90,9 +90,9 @@ impl HelloState {
 }
 
 impl<K> Connection<K> {
-    /// Whether the client understands signs of life. It does if it says anything about relaying.
+    /// Whether the client understands keepalives. It does if it says anything about relaying.
     #[must_use]
-    pub fn understands_signs(&self) -> bool {
+    pub fn understands_keepalives(&self) -> bool {
         self.hello.relay.is_some()
     }
 

@@ -10,10 +10,10 @@
 //!
 //! Members report their level when they connect, and a peer below the [`FLOOR`] is refused.
 //!
-//! The store does not record that an upgrade is complete, because such an entry would stop old nodes
-//! even in clusters that use nothing new. Instead each node keeps the members'
-//! [common level](Levels::common) on its own disk, and assumes it for a member that has not connected
-//! since the node started. The exception is a founding member that this node has never met: a new or
+//! The store does not record that an upgrade is complete, because such an entry would stop old
+//! nodes even in clusters that use nothing new. Instead each node keeps the members' [common
+//! level](Levels::common) on its own disk, and assumes it for a member that has not connected since
+//! the node started. The exception is a bootstrap member that this node has never met: a new or
 //! restored cluster works before all its nodes have started.
 //!
 //! A new kind of command, or a new field, gets its level in [`of_command`].
@@ -36,17 +36,17 @@ mod tests;
 pub struct Levels {
     /// The levels reported since this node started, including its own.
     reported: BTreeMap<NodeId, u64>,
-    /// Founding members that this node has never met.
+    /// Bootstrap members that this node has never met.
     never_met: BTreeSet<NodeId>,
     /// See [`Levels::common`].
     common: u64,
 }
 
 impl Levels {
-    /// The levels known at startup. `has_met` says whether the disk remembers a founding member.
+    /// The levels known at startup. `has_met` says whether the disk remembers a bootstrap member.
     pub fn at_start(own: NodeId, members: &Membership, has_met: impl Fn(NodeId) -> bool) -> Self {
-        let is_founder = |id| members.member(id).is_some_and(|member| member.added == Index(0));
-        let is_new = |id: &NodeId| is_founder(own) && is_founder(*id) && !has_met(*id);
+        let is_bootstrap_member = |id| members.member(id).is_some_and(|member| member.added == Index(0));
+        let is_new = |id: &NodeId| is_bootstrap_member(own) && is_bootstrap_member(*id) && !has_met(*id);
         Self {
             reported: BTreeMap::from([(own, LEVEL)]),
             never_met: members.ids().filter(is_new).collect(),

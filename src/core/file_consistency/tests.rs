@@ -68,12 +68,12 @@ fn only_a_snapshot_may_be_ahead_of_the_log() {
 #[test]
 fn only_a_new_node_has_no_log_and_only_a_joining_one_an_empty_log() {
     let empty = log(0, 0);
-    let founder = evidence(&empty, at(0, 0), at(0, 0), DurableIn::Log);
-    let joiner = Evidence { has_joined: true, ..founder };
-    let new = Evidence { is_initialized: false, log: Ok(None), ..founder };
+    let bootstrap_member = evidence(&empty, at(0, 0), at(0, 0), DurableIn::Log);
+    let joiner = Evidence { has_joined: true, ..bootstrap_member };
+    let new = Evidence { is_initialized: false, log: Ok(None), ..bootstrap_member };
     assert_eq!([judge(&joiner), judge(&new)], [StartupCheck::Start, StartupCheck::Start]);
     let checkpoint = Ok(Checkpoint { position: at(5, 2), is_alone: false });
-    for lost in [founder, Evidence { log: Ok(None), ..joiner }, Evidence { checkpoint, ..new }] {
+    for lost in [bootstrap_member, Evidence { log: Ok(None), ..joiner }, Evidence { checkpoint, ..new }] {
         assert_eq!(judge(&lost), StartupCheck::Stop(LogDamage::Lost));
     }
 }

@@ -73,7 +73,7 @@ pub struct Freshness<'a> {
     /// The node's newest status.
     pub raft: &'a Status,
     /// Whether it is at its first start, and may not belong to the cluster.
-    pub is_founding: bool,
+    pub is_bootstrapping: bool,
     /// The arrival time of the latest confirmed read that the node has answered; 0 for none.
     pub confirmed: Moment,
 }
@@ -84,7 +84,7 @@ impl Freshness<'_> {
     /// index. A confirmed read does prove that everything committed before it is applied.
     fn stale_route(&self, max_age_ms: Option<u64>) -> ReadRoute {
         // The node may not belong to the cluster, or waits for a snapshot in place of its state.
-        if self.is_founding || self.raft.lacks_state {
+        if self.is_bootstrapping || self.raft.lacks_state {
             return ReadRoute::Elsewhere;
         }
         let Some(most) = max_age_ms.map(Duration::from_millis) else { return ReadRoute::Here };

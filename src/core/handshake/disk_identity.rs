@@ -74,11 +74,11 @@ impl Own<'_> {
 }
 
 /// Checks an empty node that starts from the cluster's original member list. Removed nodes of that
-/// list could otherwise found the cluster a second time.
+/// list could otherwise bootstrap the cluster a second time.
 ///
 /// # Errors
 /// If the node is not a member.
-pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refused> {
+pub fn judge_bootstrap_member(membership: &Membership, node: NodeId) -> Result<(), Refused> {
     if membership.members.is_empty() || membership.member(node).is_some() {
         return Ok(());
     }

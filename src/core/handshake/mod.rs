@@ -18,7 +18,7 @@ mod store_identity;
 #[cfg(test)]
 mod tests;
 
-pub use disk_identity::{Disk, judge_founder};
+pub use disk_identity::{Disk, judge_bootstrap_member};
 pub use store_identity::StoreNumber;
 
 /// What a peer says of itself.
@@ -26,7 +26,7 @@ pub use store_identity::StoreNumber;
 pub struct Peer {
     /// Its disk.
     pub disk: Disk,
-    /// Its store's number, if it knows that.
+    /// Its store id, if it knows that.
     pub store: StoreId,
 }
 
@@ -61,7 +61,7 @@ impl Own<'_> {
             return Ok(());
         }
         let reason = format!(
-            "node {} belongs to store {:x}, and node {} does not: they were founded or restored \
+            "node {} belongs to store {:x}, and node {} does not: they were bootstrapped or restored \
              separately, and do not share their writes. Keep both data directories, and run \
              quorate doctor",
             peer.disk.node, peer.store, self.status.id

@@ -1,6 +1,6 @@
 //! Keeps stores apart by their numbers.
 //!
-//! Two foundings from one list, or two restores of one backup, have the same cluster id, and their
+//! Two bootstraps from one list, or two restores of one backup, have the same cluster id, and their
 //! terms and indexes coincide. Raft would take them for one log. But the first leader of each draws
 //! a number ([`Command::NameStore`]), and **a node that knows its number exchanges no message with a
 //! node that knows another.**
@@ -148,8 +148,9 @@ impl StoreNumber {
         }
     }
 
-    /// Drops the messages of a candidate or a leader, while the log lacks the adopted number. In its
-    /// own store such a node could not win, and with other empty nodes it would found a second one.
+    /// Drops the messages of a candidate or a leader, while the log lacks the adopted number. In
+    /// its own store such a node could not win, and with other empty nodes it would bootstrap a
+    /// second one.
     pub(crate) fn hold_back<H: Host>(&self, effects: &mut Effects<H>) {
         if self.is_missing_in_log() {
             effects.messages.retain(|(_, message)| !leads_or_campaigns(message));

@@ -137,7 +137,7 @@ fn two_voters() -> Membership {
     Membership::of(vec![Member::voter(NodeId(1), "q", "d"), Member::voter(NodeId(2), "p", "c")])
 }
 
-/// A founder's disk, on which these numbers follow the first entry.
+/// A bootstrap member's disk, on which these numbers follow the first entry.
 fn log_with(numbers: &[u64]) -> Boot {
     let mut boot = Boot::first(two_voters());
     boot.entries.extend((2..).zip(numbers).map(|(index, number)| {
@@ -171,7 +171,7 @@ fn the_checkpoints_number_overrides_the_recorded_one() {
 #[test]
 fn only_a_peer_that_was_met_before_can_override_what_the_log_may_say() {
     let trimmed = Boot { base: Position { term: Term(1), index: Index(9) }, ..Boot::default() };
-    for (boot, believes_strangers) in [
+    for (boot, trusts_strangers) in [
         (log_with(&[]), true),
         (log_with(&[8, 7]), true),
         (log_with(&[7, 8]), false),
@@ -179,8 +179,8 @@ fn only_a_peer_that_was_met_before_can_override_what_the_log_may_say() {
     ] {
         let mut store = StoreNumber::at_start(StoreId::UNKNOWN, StoreId::UNKNOWN, &boot);
         assert_eq!(store.number(), StoreId::UNKNOWN, "an entry may still be overwritten");
-        assert_eq!(store.adopt(StoreId(8), false), believes_strangers);
-        assert_eq!(store.adopt(StoreId(8), true), !believes_strangers);
+        assert_eq!(store.adopt(StoreId(8), false), trusts_strangers);
+        assert_eq!(store.adopt(StoreId(8), true), !trusts_strangers);
         assert!(!store.adopt(StoreId(7), true) && store.number() == StoreId(8));
     }
 }

@@ -168,7 +168,7 @@ impl Archives {
             None if !late.report.has_begun() => NOT_RESUMED,
             None if is_late(late, late.heard_ms) => SILENT,
             Some(trouble) => trouble,
-            None => "its archiver is catching up, or writing a base",
+            None => "its archiver is catching up, or writing a full backup",
         };
         Some(format!("finds that the archive {} lags: {why}", late.report.name))
     }
@@ -189,7 +189,7 @@ mod tests {
             archives.hear(report(5, None), now);
             assert_eq!(archives.cause(now), None);
         }
-        assert!(archives.cause(1_061).unwrap().contains("writing a base"));
+        assert!(archives.cause(1_061).unwrap().contains("writing a full backup"));
         assert!(archives.cause(1_121).unwrap().contains("silent"));
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A peer reads its clock at some moment between the sending of a ping and the arrival of the
 //! answer. That bounds the difference from both sides, however slow or lopsided the link is, and
-//! however long either process waited for a processor. Only a difference that the bounds prove counts.
+//! however long either process waited for a CPU. Only a difference that the bounds prove counts.
 
 use std::collections::{BTreeMap, VecDeque};
 

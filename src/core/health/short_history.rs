@@ -47,7 +47,7 @@ impl Lack {
                 format!("storage.history_bytes limits it to {}", in_words(bytes))
             }
             Self::Memory(bytes) => format!("it may take only {} of memory", in_words(bytes)),
-            Self::Disk => "a member's disk has no more room for it".to_owned(),
+            Self::Disk => "a member has too little disk space for more".to_owned(),
             Self::Quota(bytes) => format!("storage.quota_bytes limits it to {}", in_words(bytes)),
             Self::Size(bytes) => format!("its size is limited to {}", in_words(bytes)),
         }

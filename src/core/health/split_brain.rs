@@ -1,8 +1,9 @@
 //! Detects nodes that should form one cluster but belong to two.
 //!
-//! Clusters founded with different member lists have different ids. One that was founded or restored
-//! a second time has the same id, but another store number. The disks that the nodes remember show
-//! which came first. They are also the only evidence among nodes that know no store's number.
+//! Clusters bootstrapped with different member lists have different ids. One that was bootstrapped
+//! or restored a second time has the same id, but another store id. The disks that the nodes
+//! remember show which came first. They are also the only evidence among nodes that know no store
+//! id.
 //!
 //! A blank node belongs to no store. Neither its report nor a failed handshake with it is evidence.
 
@@ -90,11 +91,12 @@ fn other_stores(reports: &[&Status]) -> Option<String> {
     };
     let others: Vec<String> = report.other_stores.iter().map(describe).collect();
     let own = match report.store {
-        0 => "has applied no store's number yet".to_owned(),
+        0 => "has applied no store id yet".to_owned(),
         store => format!("has store {store:x}"),
     };
     Some(format!(
-        "n{} {own}, but {}: they have different cluster ids, or were founded or restored separately",
+        "n{} {own}, but {}: they have different cluster ids, or were bootstrapped or restored \
+         separately",
         report.node,
         others.join(", and ")
     ))

@@ -5,7 +5,7 @@
 //!
 //! | the thread | counts as |
 //! |---|---|
-//! | waits for a processor or the disk | slow. The disk has its own rules |
+//! | waits for a CPU or the disk | slow. The disk has its own rules |
 //! | has run since the last round | working, until it has used more time than any job needs |
 //! | sleeps, while another thread is slow or in a long job | waiting, perhaps for that thread's lock |
 //! | sleeps otherwise, or is stopped | stuck, after a few rounds |
@@ -19,7 +19,7 @@ use quorate_raft::Trouble;
 pub const ROUND: Duration = Duration::from_secs(1);
 /// After this many rounds without progress, the node should be restarted.
 const DEAD_ROUNDS: u32 = 20;
-/// The most processor time for one job, on a thread that cuts its work into slices.
+/// The most CPU time for one job, on a thread that cuts its work into slices.
 const BRIEF_JOB: Duration = Duration::from_secs(20);
 /// The same on a thread whose jobs grow with the store.
 const LONG_JOB: Duration = Duration::from_secs(600);
@@ -63,7 +63,7 @@ impl Duty {
 /// What a thread is doing, according to the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
-    /// It runs, or waits for a processor or the disk.
+    /// It runs, or waits for a CPU or the disk.
     Busy,
     /// It waits for a lock, a message or a timer.
     Asleep,
@@ -71,7 +71,7 @@ pub enum Activity {
     Stopped,
 }
 
-/// Each thread of the process by the kernel's id, with its processor time so far.
+/// Each thread of the process by the kernel's id, with its CPU time so far.
 pub type Samples = BTreeMap<u64, (Activity, Duration)>;
 
 /// What one vital thread has shown since the last round.
@@ -140,7 +140,7 @@ struct Silence {
     rounds: u32,
     /// The rounds that count against the thread.
     unexplained: u32,
-    /// The processor time that it has used.
+    /// The CPU time that it has used.
     worked: Duration,
     /// Whether the last round found it slow, or in a long job.
     is_working: bool,
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     /// The verdicts of 1,000 rounds in which these threads are silent. Each uses the given
-    /// milliseconds of processor time in a round. A last thread named `pool` is not vital.
+    /// milliseconds of CPU time in a round. A last thread named `pool` is not vital.
     fn verdicts(threads: &[(&'static str, Activity, u64)]) -> Vec<Option<Stuck>> {
         let all = || (0..).zip(threads.iter().copied());
         let signs =
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_for_a_processor_or_the_disk_is_never_stuck() {
+    fn waiting_for_a_cpu_or_the_disk_is_never_stuck() {
         for name in ["raft", "state", "log", "checkpoint"] {
             assert_eq!(first_alarm(&[(name, Busy, 0)]), None, "{name}");
             assert_eq!(first_alarm(&[(name, Asleep, 1)]), None, "{name}");

@@ -12,7 +12,7 @@
 //! | `effect_checks.rs` | the assertions on what Raft hands to the disk and the state |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
 //! | `write_throttle.rs` | how a leader slows commands while memory is tight |
-//! | `setup_entries.rs`, `clock_advances.rs`, `due_items.rs` | a leader's own entries: founding, limits and time; the clock; due items |
+//! | `setup_entries.rs`, `clock_advances.rs`, `due_items.rs` | a leader's own entries: bootstrap, limits and time; the clock; due items |
 //! | `conditions.rs`, `replay_limit.rs` | how a node reacts to its disk and its links; when a start would take too long |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
 
@@ -90,7 +90,7 @@ pub struct Replica<H: Host> {
     replay: ReplayLimit,
     /// Whether new requests are refused.
     is_stopping: bool,
-    /// Whether the store's number is committed in this node's log.
+    /// Whether the store id is committed in this node's log.
     has_store_number: bool,
     /// Requests for a checkpoint, each with the last entry that it must cover.
     await_checkpoint: Vec<(Index, H::Reply)>,
@@ -223,7 +223,7 @@ impl<H: Host> Replica<H> {
         if !self.has_store_number && !self.raft.shared.has_store() {
             // The number is then committed with the first leader's empty entry, so a request that
             // has waited for that leader finds a store.
-            self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
+            self.entries.bootstrap_store(&mut self.raft, &mut self.advances.proposer);
         }
         self.release_throttled();
         if self.advances.has_renewals() || self.admission.duplicate_checks.needs_round() {
@@ -251,7 +251,7 @@ impl<H: Host> Replica<H> {
         out
     }
 
-    /// Whether these committed entries come before the store's number, which is the first command
+    /// Whether these committed entries come before the store id, which is the first command
     /// of a new store. They may be those of another store than the node's.
     fn precede_store_number(&self, entries: &[Entry]) -> bool {
         !self.has_store_number
@@ -262,7 +262,7 @@ impl<H: Host> Replica<H> {
     fn learn_where_store_begins(&self, entry: Position) {
         let RaftWithRequests { shared, node, .. } = &self.raft;
         if !shared.has_store() && shared.store_begins() == StoreBegins::Unknown {
-            shared.set_store_begins(StoreBegins::told_by(entry, &node.status()));
+            shared.set_store_begins(StoreBegins::implied_by(entry, &node.status()));
         }
     }
 
@@ -270,7 +270,7 @@ impl<H: Host> Replica<H> {
         self.raft.follow_trust();
         self.raft.publish_status();
         self.raft.follow_directory(&mut self.out);
-        self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
+        self.entries.bootstrap_store(&mut self.raft, &mut self.advances.proposer);
         self.advance_clock();
         self.due_items.propose_if_due(&mut self.raft, &mut self.entries);
         let conditions = self.raft.host.conditions();
@@ -332,7 +332,7 @@ impl<H: Host> Replica<H> {
             }
             return;
         }
-        self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
+        self.entries.bootstrap_store(&mut self.raft, &mut self.advances.proposer);
         self.entries.propose_time(&mut self.raft);
         self.advance_before_commands();
         let admitted = self.admission.admit(proposals, looked_up, &mut self.raft);

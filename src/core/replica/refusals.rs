@@ -89,8 +89,8 @@ pub(super) fn lost_directory(own: NodeId) -> Failure {
 /// The error for a request for a checkpoint that does not fit on the disk.
 pub(super) fn no_room_for_checkpoint(own: NodeId) -> Failure {
     Failure::out_of_space(&format!(
-        "node {own} has no room on its disk for a checkpoint, and makes one as soon as it fits. \
-         Free some space there, or delete keys and run quorate compact"
+        "node {own} has too little disk space for a checkpoint, and makes one as soon as it \
+         fits. Free some space there, or delete keys and run quorate compact"
     ))
 }
 

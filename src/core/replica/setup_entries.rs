@@ -31,8 +31,8 @@ impl SetupEntries {
         Self { config, last_time_ms: None, retention_proposed: None, reply_limit_proposed: None }
     }
 
-    /// Proposes the store's number and the rules of its history, if it lacks them.
-    pub(super) fn found_store<H: Host>(
+    /// Proposes the store id and the rules of its history, if it lacks them.
+    pub(super) fn bootstrap_store<H: Host>(
         &self,
         raft: &mut RaftWithRequests<H>,
         proposer: &mut ClockProposer,
@@ -46,13 +46,13 @@ impl SetupEntries {
             || applied.history.stores_prefixes != stores_prefixes;
         // The published role changes only at the next drain, and commands may come before that.
         if !(lacks_number || lacks_history)
-            || !proposer.founds_store(raft.now, raft.node.leads(), true)
+            || !proposer.bootstraps_store(raft.now, raft.node.leads(), true)
         {
             return;
         }
         let name = lacks_number.then(|| naming(&applied, &mut raft.host));
         if !name.into_iter().chain(lacks_history.then_some(keep)).all(|it| propose(&it, raft)) {
-            proposer.founding_refused();
+            proposer.bootstrap_refused();
         }
     }
 
@@ -73,7 +73,7 @@ impl SetupEntries {
             self.retention_proposed = propose(&command, raft).then_some(raft.now);
         } else if capacity::must_empty_history(&wanted, summary.revision, &history) {
             // A history that was disabled begins empty. If Raft takes only the first of these entries,
-            // `found_store` proposes the second again.
+            // `bootstrap_store` proposes the second again.
             let stores_prefixes = history.stores_prefixes || raft.shared.members_reach(V0_9);
             let mut keep = |bytes| propose(&Command::KeepHistory { bytes, stores_prefixes }, raft);
             let is_proposed = keep(0) && keep(self.config.history_bytes);
@@ -128,7 +128,7 @@ pub(super) fn propose<H: Host>(command: &Command, raft: &mut RaftWithRequests<H>
     raft.propose_own(ticket, command)
 }
 
-/// Draws the store's number. A restored store also gets its first revision, from the time of day.
+/// Draws the store id. A restored store also gets its first revision, from the time of day.
 fn naming(applied: &AppliedSummary, host: &mut impl Host) -> Command {
     let revision = applied.backup_revision().map_or(0, |from| {
         let now_us = host.unix_us();

@@ -30,7 +30,7 @@ pub struct AppliedSummary {
     pub summary: Summary,
     /// The history's figures.
     pub history: Reach,
-    /// The store's number.
+    /// The store id.
     pub store: StoreId,
     /// How far the copy of another store has got.
     pub copy: Option<CopyState>,
@@ -171,7 +171,7 @@ impl Shared {
         self.is_directory_lost.store(is_lost, Ordering::Relaxed);
     }
 
-    // ---- the store's number ----
+    // ---- the store id ----
 
     /// Which store the node belongs to. It may know that before its state does.
     pub fn store_number(&self) -> StoreNumber {
@@ -286,11 +286,11 @@ impl Shared {
     pub fn freshness<T>(
         &self,
         now: Moment,
-        is_founding: bool,
+        is_bootstrapping: bool,
         ask: impl FnOnce(&Freshness<'_>) -> T,
     ) -> T {
         let confirmed = Moment(self.confirmed.load(Ordering::Acquire));
-        ask(&Freshness { now, raft: &self.status(), is_founding, confirmed })
+        ask(&Freshness { now, raft: &self.status(), is_bootstrapping, confirmed })
     }
 
     /// The route of a client's read that has been admitted; see [`Way::read_route`].
@@ -303,10 +303,10 @@ impl Shared {
         op: &ReadOp,
         has_session: bool,
         now: Moment,
-        is_founding: bool,
+        is_bootstrapping: bool,
     ) -> Result<ReadRoute, Failure> {
         self.require_state()?;
-        Ok(self.freshness(now, is_founding, |node| {
+        Ok(self.freshness(now, is_bootstrapping, |node| {
             way.read_route(has_session, op.consistency(), op.max_age_ms(), node)
         }))
     }

@@ -12,9 +12,9 @@
 //!                                              refuse                 start, repair, or refuse
 //! ```
 //!
-//! What comes after the decision is left out. A founder [waits for the other
-//! founders](crate::founding), the members of a takeover must agree, and a peer may refuse a node
-//! that has started. The [startup check](crate::file_consistency) of the log and the checkpoint is an
+//! What comes after the decision is left out. A bootstrap member [waits for the other
+//! ones](crate::bootstrap), the members of a takeover must agree, and a peer may refuse a node that
+//! has started. The [startup check](crate::file_consistency) of the log and the checkpoint is an
 //! input.
 
 use std::fmt;
@@ -45,8 +45,8 @@ pub enum Decision {
         /// Whether the state must come from a leader, because the log is trimmed.
         needs_leader: bool,
     },
-    /// Found a cluster with the listed members.
-    Found,
+    /// Bootstrap a cluster with the listed members.
+    Bootstrap,
     /// Join this cluster, without data.
     Join(ClusterId),
     /// Make a store from etcd's data, together with the other members.
@@ -291,15 +291,17 @@ fn check_etcd_flags(
     if joins || !etcd.is_reachable {
         return None;
     }
-    // A founder asks only the members that it lists, and recognizes only those that run Quorate.
+    // A bootstrap member asks only the members that it lists, and recognizes only those that run
+    // Quorate.
     let why = match &answers.member_with_data {
         None => return Some(Decision::Wait(PeerQuestion::MembersWithData)),
         Some(MemberWithData::NotFound) => return None,
-        Some(MemberWithData::Caller(address)) => founded_again(&format!("a member at {address}")),
+        Some(MemberWithData::Caller(address)) => bootstrapped_again(&format!("a member at {address}")),
         Some(MemberWithData::Etcd(address)) => format!(
-            "the member at {address} has etcd's data, and this one has none, so it does not found an \
-             empty cluster. Put this member's directory back, or replace it in etcd, and then start \
-             Quorate on all members. To begin without any data, empty all data directories"
+            "the member at {address} has etcd's data, and this one has none, so it does not \
+             bootstrap an empty cluster. Put this member's directory back, or replace the member in \
+             etcd, and then start Quorate on all members. To begin without any data, empty all data \
+             directories"
         ),
     };
     Some(Decision::Prepare(Step::RecordFenced(why)))
@@ -307,10 +309,10 @@ fn check_etcd_flags(
 
 /// The error for a node without data that `peer` takes for a member of its cluster.
 #[must_use]
-pub fn founded_again(peer: &str) -> String {
+pub fn bootstrapped_again(peer: &str) -> String {
     format!(
-        "{peer} belongs to this cluster, but this node has founded it again with an empty data \
-         directory. Run `etcdctl member remove` and `member add` on another member, empty this \
+        "{peer} belongs to this cluster, but this node has bootstrapped it again with an empty \
+         data directory. Run `etcdctl member remove` and `member add` on another member, empty this \
          directory, and start this node with --initial-cluster-state existing. But if that member \
          belongs to another cluster and has a wrong peer URL, correct that, keep this directory, and \
          remove only its file `outlived`"
@@ -335,7 +337,7 @@ fn without_data(files: &Files, flags: &Flags, answers: &Answers) -> Decision {
     if !joins {
         // A restore that was interrupted early has marked only some directories. The others would
         // form an empty cluster.
-        return check_restore(files.restore_beside.as_ref()).unwrap_or(Decision::Found);
+        return check_restore(files.restore_beside.as_ref()).unwrap_or(Decision::Bootstrap);
     }
     let Some(RunningCluster { address, name, id }) = &answers.cluster else {
         return Decision::Wait(PeerQuestion::ClusterToJoin);
@@ -528,7 +530,7 @@ impl Decision {
             }
             Self::Start
             | Self::Repair { .. }
-            | Self::Found
+            | Self::Bootstrap
             | Self::Join(_)
             | Self::Force
             | Self::Read(Part::Term | Part::Data)

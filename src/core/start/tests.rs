@@ -109,10 +109,10 @@ const NOT_CALLED: Change = |it| it.answers.member_with_data = Some(MemberWithDat
 
 #[test]
 fn each_start_that_goes_on_gets_its_decision() {
-    use Decision::{Force, Found, Join, Prepare, Read, Repair, Start, TakeOver, Wait};
-    let fenced = Step::RecordFenced(founded_again("a member at A"));
+    use Decision::{Force, Bootstrap, Join, Prepare, Read, Repair, Start, TakeOver, Wait};
+    let fenced = Step::RecordFenced(bootstrapped_again("a member at A"));
     let table: &[(&[Change], Decision)] = &[
-        (&[], Found),
+        (&[], Bootstrap),
         (&[DATA], Read(Part::Data)),
         (&[DATA, WHOLE, JOINS, SEEKS, OTHER_LIST, BESIDE], Start),
         (&[DATA, BAD_CHECKPOINT], Repair { cause: String::new(), needs_leader: true }),
@@ -120,7 +120,7 @@ fn each_start_that_goes_on_gets_its_decision() {
         (&[JOINS, ANSWERED, BESIDE], Join(RUNNING)),
         (&[JOINS, FENCED], Prepare(Step::ForgetFenced)),
         (&[SEEKS], Wait(PeerQuestion::ListedNodes)),
-        (&[SEEKS, NONE_RUNS], Found),
+        (&[SEEKS, NONE_RUNS], Bootstrap),
         (&[SEEKS, RUNS, ANSWERED], Join(RUNNING)),
         (&[DATA, WHOLE, WAITED, SEEKS], Start),
         (&[DATA, REFUSED, SEEKS, RUNS, UNUSED], Prepare(Step::Discard)),
@@ -139,7 +139,7 @@ fn each_start_that_goes_on_gets_its_decision() {
         (&[DATA, FORCE], Force),
         (&[DATA, WHOLE, FORCE, FORCED_BEFORE, WAL_DIR, WAL, REACHABLE], Start),
         (&[REACHABLE], Wait(PeerQuestion::MembersWithData)),
-        (&[REACHABLE, NOT_CALLED, WAL_DIR, NO_WAL, FORCE], Found),
+        (&[REACHABLE, NOT_CALLED, WAL_DIR, NO_WAL, FORCE], Bootstrap),
         (&[REACHABLE, CALLED], Prepare(fenced)),
         (&[REACHABLE, JOINS, ANSWERED], Join(RUNNING)),
     ];
@@ -240,7 +240,7 @@ fn no_combination_gives_up_data_or_asks_for_what_it_has() {
         let is_clear = is_free && files.fenced.is_none();
         let is_new = matches!(files.identity, Identity::New);
         let is_right = match case.decide() {
-            Decision::Found | Decision::Join(_) => {
+            Decision::Bootstrap | Decision::Join(_) => {
                 is_clear && is_new && files.member != Member::Etcd
             }
             Decision::Start => {

@@ -24,12 +24,12 @@ use quorate_protocol::types::{Index, Moment, Position, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 mod relay_or_redirect;
-mod signs_of_life;
+mod keepalives;
 #[cfg(test)]
 mod tests;
 
 pub use relay_or_redirect::{Admission, Situation};
-pub use signs_of_life::SignsOfLife;
+pub use keepalives::Keepalives;
 
 /// A follower that applies an entry this much later than the leader only slows its clients down.
 const LONGEST_LAG: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ pub struct Situation {
     /// round trip to the farthest member.
     pub distance: Option<Duration>,
     /// Whether the leader's version accepts relayed requests, this node has not lagged lately, and
-    /// the store has its number. Until the store has one, nodes may disagree on what all members
+    /// the store has its id. Until the store has one, nodes may disagree on what all members
     /// can read.
     pub is_possible: bool,
     /// The open tunnel, if this node has also caught up.

@@ -138,11 +138,11 @@ fn a_client_stays_only_if_that_is_faster_or_it_has_no_choice() {
 }
 
 #[test]
-fn signs_of_life_end_without_progress() {
-    let mut signs = SignsOfLife::default();
-    assert_eq!((0..1_000).filter(|_| signs.is_due(Some(0), Duration::ZERO)).count(), 8);
-    signs.answered();
-    assert_eq!((0..1_000).filter(|_| signs.is_due(None, Duration::ZERO)).count(), 120);
+fn keepalives_end_without_progress() {
+    let mut keepalives = Keepalives::default();
+    assert_eq!((0..1_000).filter(|_| keepalives.is_due(Some(0), Duration::ZERO)).count(), 8);
+    keepalives.answered();
+    assert_eq!((0..1_000).filter(|_| keepalives.is_due(None, Duration::ZERO)).count(), 120);
 }
 
 #[test]
@@ -159,8 +159,8 @@ fn time_limit_grows_by_the_time_of_the_transfer_and_of_two_syncs() {
     assert_eq!([6_599, 6_600].map(|it| tunnels.is_stuck(NOW + ms(it), ms(250))), [false, true]);
     tunnels.follow(None);
     assert_eq!((tunnels.waiting(), tunnels.bytes()), (0, 0));
-    let mut signs = SignsOfLife::default();
-    assert_eq!((0..100).filter(|_| signs.is_due(Some(32_000), ms(250))).count(), 14);
+    let mut keepalives = Keepalives::default();
+    assert_eq!((0..100).filter(|_| keepalives.is_due(Some(32_000), ms(250))).count(), 14);
 }
 
 #[test]
@@ -175,16 +175,16 @@ fn an_answer_without_a_command_or_an_entry_waits_for_nothing() {
 }
 
 #[test]
-fn a_client_waits_in_vain_after_half_a_second_with_a_hung_state() {
-    let mut signs = SignsOfLife::default();
-    let in_vain = [(); 4].map(|()| {
-        signs.is_due(None, Duration::ZERO);
-        signs.waits_in_vain(true)
+fn a_client_is_disconnected_after_half_a_second_with_a_hung_state() {
+    let mut keepalives = Keepalives::default();
+    let disconnects = [(); 4].map(|()| {
+        keepalives.is_due(None, Duration::ZERO);
+        keepalives.should_disconnect(true)
     });
-    assert_eq!(in_vain, [false, false, false, true]);
-    assert!(!signs.waits_in_vain(false));
-    signs.arrived();
-    assert!(!signs.waits_in_vain(true));
+    assert_eq!(disconnects, [false, false, false, true]);
+    assert!(!keepalives.should_disconnect(false));
+    keepalives.arrived();
+    assert!(!keepalives.should_disconnect(true));
 }
 
 #[test]

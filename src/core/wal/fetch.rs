@@ -55,7 +55,7 @@ impl Wal {
                 return Ok(Some(Fetched { prev, entries: found }));
             }
             let unreadable = self.end_of_records(&part, sequence);
-            if self.mend_segment(sequence, from + unreadable as u64)? {
+            if self.repair_segment(sequence, from + unreadable as u64)? {
                 continue;
             }
             if whole {

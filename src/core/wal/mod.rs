@@ -51,7 +51,7 @@
 //! * One flipped bit in a record, a header or the file `first` is corrected in place
 //!   (`correction.rs`): by a start, by a fetch, and when the [`Scrub`] meets it.
 //! * A start passes over wider damage if the checkpoint covers it (`log_state.rs`). An open log
-//!   seals a damaged segment, so that a checkpoint and a trim remove it (`mend.rs`).
+//!   seals a damaged segment, so that a checkpoint and a trim remove it (`repair.rs`).
 //! * After an error every later call returns the same error, because the kernel may have dropped
 //!   the pages that it could not write.
 //!
@@ -67,7 +67,7 @@ mod correction;
 mod fetch;
 mod format;
 mod log_state;
-mod mend;
+mod repair;
 mod offset_index;
 mod reader;
 mod recover;

@@ -74,7 +74,7 @@ pub(super) struct Tail {
     pub(super) sealed: bool,
     /// The offset up to which the segment is durable, as proved by a later record. Data after it
     /// was readable, but may exist only in the page cache.
-    pub(super) vouched: u64,
+    pub(super) known_durable: u64,
     /// The offset of the next record.
     pub(super) end: u64,
     pub(super) chain: u64,
@@ -328,7 +328,7 @@ impl Segment {
         let length = self.file.length as u64;
         // Only a seal lets the next segment be created, even if damage hides it.
         let sealed = state.sealed || !self.last;
-        Ok(Tail { sequence, sealed, vouched: synced, end: end.min(length), chain, length, torn })
+        Ok(Tail { sequence, sealed, known_durable: synced, end: end.min(length), chain, length, torn })
     }
 
     /// The record at an offset, if it follows the one with the checksum `chain`.
@@ -356,18 +356,18 @@ impl Segment {
             let what = "it ends without a seal, and another segment follows";
             return Ok(End::Hole(self.damaged(offset, what)));
         }
-        let vouched = self.file.most_synced(offset, self.seed)?;
-        if let Some(vouched) = vouched
-            && vouched > offset as u64
+        let known_durable = self.file.most_synced(offset, self.seed)?;
+        if let Some(known_durable) = known_durable
+            && known_durable > offset as u64
         {
             let what = format!(
-                "a record is unreadable, although everything up to byte {vouched} had been synced"
+                "a record is unreadable, although everything up to byte {known_durable} had been synced"
             );
             return Ok(End::Hole(self.damaged(offset, what)));
         }
         // In a reused file, a clean end is followed by just one empty record header.
         let reused = header.is_some_and(|header| header.reused);
-        let whole = reused && self.file.is_zero(offset, offset + RECORD)? && vouched.is_none();
+        let whole = reused && self.file.is_zero(offset, offset + RECORD)? && known_durable.is_none();
         let is_clean = whole || self.file.is_zero(offset, self.file.length)?;
         Ok(if is_clean { End::Clean } else { End::Torn })
     }

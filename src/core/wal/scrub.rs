@@ -2,7 +2,7 @@
 //!
 //! It runs beside the writer and takes no lock. So it also meets the end that is being written, and
 //! files that are being trimmed or reused. It therefore only reports where it could not read on.
-//! The writer knows whether a record must be there, and [decides](quorate_raft::LogStore::mend).
+//! The writer knows whether a record must be there, and [decides](quorate_raft::LogStore::repair).
 
 use super::Identity;
 use super::format::{self, HEADER, Header, Kind};

@@ -133,14 +133,14 @@ impl Segment {
             file.set_len(tail.end).map_err(failed)?;
             length = tail.end;
         }
-        let unsure = usize::try_from(tail.end - tail.vouched).unwrap_or(usize::MAX);
+        let unsure = usize::try_from(tail.end - tail.known_durable).unwrap_or(usize::MAX);
         let mut bytes = vec![0; unsure];
-        let read = file.read_at(tail.vouched, &mut bytes).map_err(failed)?;
+        let read = file.read_at(tail.known_durable, &mut bytes).map_err(failed)?;
         if read != unsure {
             let what = "the file is shorter than it was a moment ago".to_owned();
-            return Err(StoreError::Damaged { path, offset: tail.vouched, what });
+            return Err(StoreError::Damaged { path, offset: tail.known_durable, what });
         }
-        file.write_at(tail.vouched, &bytes).map_err(failed)?;
+        file.write_at(tail.known_durable, &bytes).map_err(failed)?;
         file.sync().map_err(failed)?;
         fs.sync_dir(format::DIR).map_err(failed)?;
         let seed = format::seed(&options.identity, tail.sequence);
@@ -185,7 +185,7 @@ impl Segment {
     }
 
     /// Whether the segment has records and nothing has been written since the last sync.
-    pub(super) fn is_unvouched(&self) -> bool {
+    pub(super) fn needs_durable_mark(&self) -> bool {
         self.end == self.synced && self.end > HEADER as u64
     }
 

@@ -8,7 +8,7 @@ use super::format::{
     self, HEADER, Header, Kind, Summary, encode_entry, encode_hard_state, encode_position,
     encode_record, io, record_size,
 };
-use super::mend::{Condition, write_back};
+use super::repair::{Condition, write_back};
 use super::offset_index::OffsetIndex;
 use super::recover::{Extent, Scan, recover};
 use super::segment::{Segment, Spare};
@@ -47,8 +47,8 @@ pub struct Wal {
     damaged: BTreeSet<u64>,
     /// The newest segment that was sealed to free its space. It may have been trimmed since.
     sealed_for_space: Option<u64>,
-    /// What was mended since the last call of `findings`.
-    mended: Vec<String>,
+    /// What was repaired since the last call of `findings`.
+    repaired: Vec<String>,
     failed: Option<StoreError>,
 }
 
@@ -133,7 +133,7 @@ impl Wal {
             gone: VecDeque::new(),
             damaged: scan.damaged,
             sealed_for_space: None,
-            mended: vec![],
+            repaired: vec![],
             failed: None,
         };
         if scan.is_first_wrong {
@@ -252,7 +252,7 @@ impl Wal {
 
     /// Judges the place where a segment's header or one of its records should begin. Returns whether
     /// it has corrected a bit there.
-    pub(super) fn mend_segment(&mut self, sequence: u64, offset: u64) -> Result<bool, StoreError> {
+    pub(super) fn repair_segment(&mut self, sequence: u64, offset: u64) -> Result<bool, StoreError> {
         let is_written = (sequence, offset) < (self.segment.sequence, self.segment.end);
         if sequence < self.first().sequence || !is_written {
             return Ok(false);
@@ -269,7 +269,7 @@ impl Wal {
                 let written = write_back(&*self.fs, &path, correction);
                 self.failed = written.clone().err();
                 let offset = correction.offset as u64;
-                self.mended.push(Flaw::Corrected { path, offset }.to_string());
+                self.repaired.push(Flaw::Corrected { path, offset }.to_string());
                 written.map(|()| true)
             }
         }
@@ -444,9 +444,9 @@ impl LogStore for Wal {
     }
 
     /// Only the last batch needs a mark, because every record shows what was durable before it.
-    fn vouch(&mut self) -> Result<(), StoreError> {
+    fn mark_durable(&mut self) -> Result<(), StoreError> {
         self.usable()?;
-        if !self.segment.is_unvouched() {
+        if !self.segment.needs_durable_mark() {
             return Ok(());
         }
         // The mark must not speak of what is only staged.
@@ -467,14 +467,14 @@ impl LogStore for Wal {
         self.read_back(after, to, entries, bytes)
     }
 
-    fn mend(&mut self, place: LogPlace) -> Result<(), StoreError> {
+    fn repair(&mut self, place: LogPlace) -> Result<(), StoreError> {
         self.usable()?;
         match place {
-            LogPlace::Segment { sequence, offset } => self.mend_segment(sequence, offset).map(drop),
+            LogPlace::Segment { sequence, offset } => self.repair_segment(sequence, offset).map(drop),
             LogPlace::Beginning => {
                 let named = self.name_first(self.first().sequence);
                 self.failed = named.clone().err();
-                self.mended.push(format!("{} was damaged, and is written again", format::FIRST));
+                self.repaired.push(format!("{} was damaged, and is written again", format::FIRST));
                 named
             }
         }
@@ -482,7 +482,7 @@ impl LogStore for Wal {
 
     fn findings(&mut self) -> LogFindings {
         let damaged = self.damaged.iter().copied().map(format::path).collect();
-        LogFindings { mended: std::mem::take(&mut self.mended), damaged }
+        LogFindings { repaired: std::mem::take(&mut self.repaired), damaged }
     }
 
     fn seal_off_damage(&mut self) -> Result<Option<Index>, StoreError> {

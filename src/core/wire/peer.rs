@@ -79,7 +79,7 @@ pub struct PeerHello {
     /// The number that identifies the sender's disk.
     pub incarnation: u64,
     /// The index of the entry that added the sender, according to its own log. It is 0 for a
-    /// founding member or a non-member. It is `None` if the sender knows no members, because its
+    /// bootstrap member or a non-member. It is `None` if the sender knows no members, because its
     /// disk is new or its state was lost. A removal counts only once it is known to be committed.
     pub added: Option<Index>,
     /// The dialler's election timeout, which should be the same on all nodes.
@@ -96,7 +96,7 @@ pub struct Challenge {
     /// The number that identifies the sender's disk.
     pub incarnation: u64,
     /// The index of the entry that added the sender, according to its own log. It is 0 for a
-    /// founding member or a non-member. It is `None` if the sender knows no members, because its
+    /// bootstrap member or a non-member. It is `None` if the sender knows no members, because its
     /// disk is new or its state was lost. A removal counts only once it is known to be committed.
     pub added: Option<Index>,
     /// The acceptor's election timeout.

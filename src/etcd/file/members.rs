@@ -34,7 +34,8 @@ impl StoredMember {
 
 impl<R: ReadAt> EtcdFile<R> {
     /// The members, as far as they can be read: no key depends on them. Those of an etcd count as
-    /// founders, and are numbered in the order of their names. Its learners are standbys here.
+    /// bootstrap members, and are numbered in the order of their names. Its learners are standbys
+    /// here.
     pub fn membership(&self) -> Membership {
         if let Some(members) = self.own.as_ref().and_then(|own| own.members.clone()) {
             return members;

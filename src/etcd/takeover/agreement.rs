@@ -215,7 +215,9 @@ impl Takeover {
         self.wait_for(&late, stages)
     }
 
-    /// The salt of a cluster that awaits this member, or else the highest of the members' salts.
+    /// Restored members mix a random salt into their cluster id, and must all use the same one. If
+    /// other members already run a cluster and wait for this member, it takes that cluster's salt.
+    /// Otherwise the highest salt in the members' reports wins.
     fn salt(&self, reports: &[&Report], stages: &Stages) -> u64 {
         let account = &self.own.account;
         let own = account.members.iter().find(|it| it.id == account.member);

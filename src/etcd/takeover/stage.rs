@@ -24,7 +24,7 @@ pub struct Report {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stage {
-    /// It has no data, and is about to found a cluster.
+    /// It has no data, and is about to bootstrap a cluster.
     Empty,
     /// It has etcd's directory.
     Waiting {
@@ -43,7 +43,7 @@ pub enum Stage {
         cluster: ClusterId,
         /// The cluster that it has left.
         former: Option<ClusterId>,
-        /// The peer addresses of the founders that it has never met.
+        /// The peer addresses of the bootstrap members that it has never met.
         awaited: Vec<String>,
     },
     /// It is etcd.

@@ -58,7 +58,7 @@ impl Issuer {
         }
     }
 
-    /// Why it cannot vouch for a certificate with this use. `now` is in seconds since 1970.
+    /// Why this CA cannot validate a certificate with this use. `now` is in seconds since 1970.
     pub(super) fn unfit(&self, usage: Usage, now: u64) -> Option<Unfit> {
         let Self { subject, start, end, .. } = self;
         let lacks = |name| Some(not_a_ca(&format!("has an extendedKeyUsage that lacks {name}")));

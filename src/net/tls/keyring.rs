@@ -242,7 +242,7 @@ impl Keyring {
         self.loaded(|loaded| loaded.ends.clone())
     }
 
-    /// A sentence for each trusted certificate that cannot vouch for those who connect, now or soon.
+    /// A sentence for each trusted certificate that cannot validate those who connect, now or soon.
     #[must_use]
     pub fn doubtful_cas(&self) -> Vec<String> {
         let usages = match self.role {

@@ -158,7 +158,7 @@ fn directory_constraints_hold_for_every_subject_below_the_ca() {
 }
 
 #[test]
-fn a_ca_with_damaged_constraints_vouches_for_nobody() {
+fn a_ca_with_damaged_constraints_certifies_nobody() {
     for base in [der(IP, &[10, 0, 0, 0, 0, 255, 0, 0]), der(DNS, b"a..b"), vec![DNS, 9]] {
         let mut family = family::<2>();
         constrain(&mut family[0], EXCLUDED, &base, false);

@@ -228,7 +228,7 @@ const UNFIT: [(Change, &str); 6] = [
 ];
 
 #[tokio::test]
-async fn only_a_valid_ca_in_the_trusted_file_vouches_for_others() {
+async fn only_a_valid_ca_in_the_trusted_file_certifies_others() {
     let dir = tempfile::tempdir().expect("a directory");
     let [first, second, both] = ["first", "second", "both"].map(|name| dir.path().join(name));
     let good = leaf(&ca(&first), dir.path(), "good", "127.0.0.1", 2090);
@@ -251,7 +251,7 @@ async fn only_a_valid_ca_in_the_trusted_file_vouches_for_others() {
 }
 
 #[test]
-fn an_intermediate_that_may_not_sign_vouches_for_nobody() {
+fn an_intermediate_that_may_not_sign_certifies_nobody() {
     let dir = tempfile::tempdir().expect("a directory");
     let [file, other] = ["ca", "other"].map(|name| dir.path().join(name));
     let read = |file: &Path| certificates(&std::fs::read(file).expect("a file"));

@@ -33,7 +33,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HelloDecision {
     /// Pass the reply on.
-    Believe,
+    Accept,
     /// Drop the reply and treat the connection as lost, for this reason.
     PassOver(String),
     /// Send these addresses a sessionless `hello` with the same token. Pass their answers to
@@ -90,7 +90,7 @@ impl ClusterCheck {
         self.hear(address, reply);
         let is_comparable = self.name.is_some() && reply.cluster.is_some();
         if !is_comparable && !has_consequences(reply) {
-            return HelloDecision::Believe;
+            return HelloDecision::Accept;
         }
         let mut unknown: BTreeSet<&str> = self.unaccounted().map(String::as_str).collect();
         if !self.named.contains_key(address) {
@@ -140,14 +140,14 @@ impl ClusterCheck {
         if let Some(text) = &self.disagreement {
             return HelloDecision::Refuse(Failure::new(ErrorCode::BadRequest, text));
         }
-        let Some(own) = &self.name else { return HelloDecision::Believe };
+        let Some(own) = &self.name else { return HelloDecision::Accept };
         match reply.cluster.as_ref().or(self.named.get(address)) {
-            Some(cluster) if cluster == own => HelloDecision::Believe,
+            Some(cluster) if cluster == own => HelloDecision::Accept,
             Some(other) => {
                 let reason = format!("the node belongs to cluster {other:?}, not to {own:?}");
                 self.pass_over(address, reason)
             }
-            None if !self.named.values().any(|cluster| cluster == own) => HelloDecision::Believe,
+            None if !self.named.values().any(|cluster| cluster == own) => HelloDecision::Accept,
             None => {
                 let code = reply.refusal.unwrap_or(ErrorCode::Internal);
                 HelloDecision::PassOver(format!(

@@ -2,7 +2,7 @@
 //! another cluster of the same name, for example if the client uses a port forward. So the client
 //! accepts a new store only from a node at a listed address, even after a restore.
 //!
-//! The driver applies this to each reply that [`ClusterCheck::judge`] has believed: it asks the
+//! The driver applies this to each reply that [`ClusterCheck::judge`] has accepted: it asks the
 //! [other nodes](ClusterCheck::nodes_to_ask), passes their answers to [`ClusterCheck::hear`] until
 //! [`ClusterCheck::has_own_store`], and follows [`ClusterCheck::judge_store`].
 
@@ -65,8 +65,8 @@ impl ClusterCheck {
     /// Accepts or ignores a reply. Call this after the other nodes have been asked.
     pub fn judge_store(&mut self, address: &str, reply: &Introduction) -> HelloDecision {
         match (self.stores.own.unwrap_or(0), reply.store) {
-            // Both numbers may be 0: a store gets its number from the cluster's first leader.
-            (own, theirs) if own == theirs || self.is_listed(address) => HelloDecision::Believe,
+            // Both ids may be 0: a store gets its id from the cluster's first leader.
+            (own, theirs) if own == theirs || self.is_listed(address) => HelloDecision::Accept,
             (0, _) | (_, 0) => HelloDecision::PassOver(UNCONFIRMED.to_owned()),
             _ => self.pass_over(address, OTHER_STORE.to_owned()),
         }

@@ -165,7 +165,7 @@ pub struct Session {
     session: Option<u64>,
     /// The reply to the latest `hello`.
     welcome: Option<Welcome>,
-    /// The store's number, once a node has reported it.
+    /// The store id, once a node has reported it.
     store: StoreId,
     unfinished: unknown_outcomes::Unfinished,
     /// Whether the session comes from another program and has not been taken over yet.

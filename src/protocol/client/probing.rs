@@ -35,7 +35,7 @@ struct Probe {
     began: Moment,
     /// The address that opened first, and how long that took.
     winner: Option<(String, Duration)>,
-    /// Whether a sign of life has arrived, as it does from a follower that relays.
+    /// Whether a keepalive has arrived, as it does from a follower that relays.
     has_signs: bool,
 }
 

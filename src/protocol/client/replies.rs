@@ -113,7 +113,7 @@ impl Session {
         let elsewhere = welcome.leader.clone().filter(|leader| leader.id != welcome.node);
         self.session = Some(welcome.session);
         // A follower without a store welcomes a sessionless client without serving it. A follower
-        // that does relay sends a sign of life before its welcome.
+        // that does relay sends a keepalive before its welcome.
         let may_relay =
             self.wish().is_some() && (welcome.session != 0 || self.time_limit.has_signs);
         let address = self.here();

@@ -2,7 +2,7 @@
 //! at the same addresses may have another client's session with the same number. Requests sent
 //! there would get that client's stored replies instead of being executed.
 //!
-//! Random session numbers prevent this, and nodes also report their store's number.
+//! Random session numbers prevent this, and nodes also report their store id.
 
 use super::Session;
 use crate::types::StoreId;

@@ -7,7 +7,7 @@ use super::Session;
 use super::link::Link;
 use crate::types::Moment;
 
-/// The shortest silence that is suspicious. Nodes send a sign of life every 250 ms.
+/// The shortest silence that is suspicious. Nodes send a keepalive every 250 ms.
 const OVERDUE: Duration = Duration::from_millis(400);
 /// With this many bytes in flight, silence may only mean that the link has little bandwidth.
 const LARGE_BYTES: u64 = 64 << 10;
@@ -17,7 +17,7 @@ const MOST_DOUBLINGS: u32 = 3;
 /// What the client knows about the current wait for answers.
 #[derive(Debug, Default)]
 pub(super) struct Timeouts {
-    /// Whether this connection has carried a sign of life.
+    /// Whether this connection has carried a keepalive.
     pub(super) has_signs: bool,
     /// An upper bound of the latest connection's round trip.
     pub(super) round_trip: Duration,

@@ -15,17 +15,17 @@ use serde::{Deserialize, Serialize};
 #[serde(transparent)]
 pub struct ClusterId(pub u64);
 
-/// A store's number, which its first leader draws at random. Sessions, revisions and tags of one
+/// The id of a store, which its first leader draws at random. Sessions, revisions and tags of one
 /// store are never valid in another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct StoreId(pub u64);
 
 impl StoreId {
-    /// The store has no number yet, or the node does not know it.
+    /// The store has no id yet, or the node does not know it.
     pub const UNKNOWN: Self = Self(0);
 
-    /// Whether this is a store's number, and not [`UNKNOWN`](Self::UNKNOWN).
+    /// Whether this is a store id, and not [`UNKNOWN`](Self::UNKNOWN).
     #[must_use]
     pub fn is_known(self) -> bool {
         self != Self::UNKNOWN

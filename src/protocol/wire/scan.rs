@@ -251,14 +251,14 @@ impl<'a> Reader<'a> {
         names: [&str; N],
         max_depth: usize,
     ) -> Result<[Option<&'a [u8]>; N], ScanError> {
-        self.pick_and_tell(pairs, names, max_depth).map(|(found, _)| found)
+        self.pick_with_unexpected(pairs, names, max_depth).map(|(found, _)| found)
     }
 
     /// Like [`Reader::pick`], but also returns the first unexpected key whose value is not nil.
     ///
     /// # Errors
     /// See [`Reader::skip`].
-    pub fn pick_and_tell<const N: usize>(
+    pub fn pick_with_unexpected<const N: usize>(
         &mut self,
         pairs: usize,
         names: [&str; N],

@@ -82,17 +82,17 @@ pub trait LogStore: Send {
     ///
     /// # Errors
     /// Any I/O error. It is fatal.
-    fn vouch(&mut self) -> Result<(), StoreError> {
+    fn mark_durable(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Calls [`LogStore::make_durable`] and then [`LogStore::vouch`].
+    /// Calls [`LogStore::make_durable`] and then [`LogStore::mark_durable`].
     ///
     /// # Errors
     /// Any I/O error. It is fatal.
     fn sync(&mut self) -> Result<(), StoreError> {
         self.make_durable()?;
-        self.vouch()
+        self.mark_durable()
     }
 
     /// Looks at a place that a scrub could not read, and corrects it if it can. A place that is not
@@ -100,7 +100,7 @@ pub trait LogStore: Send {
     ///
     /// # Errors
     /// If a write fails. It is fatal.
-    fn mend(&mut self, _place: LogPlace) -> Result<(), StoreError> {
+    fn repair(&mut self, _place: LogPlace) -> Result<(), StoreError> {
         Ok(())
     }
 
@@ -170,7 +170,7 @@ pub enum LogPlace {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogFindings {
     /// A sentence for each repair that has not been reported yet.
-    pub mended: Vec<String>,
+    pub repaired: Vec<String>,
     /// The files that stay damaged until they are trimmed.
     pub damaged: Vec<String>,
 }

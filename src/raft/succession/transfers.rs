@@ -160,8 +160,8 @@ impl Transfers<'_> {
         let is_level = self.leader.follower(to).is_some_and(|it| it.match_index == last);
         // No write may be left pending: every entry must be committed and handed out. A late state
         // machine may never take the rest.
-        let waits_in_vain = self.state.commit() == last && self.state_pace.is_late(now);
-        let has_answered = self.applying.handed() == last || waits_in_vain;
+        let is_apply_stalled = self.state.commit() == last && self.state_pace.is_late(now);
+        let has_answered = self.applying.handed() == last || is_apply_stalled;
         let is_due = transfer.sent_at.is_none_or(|at| now.since(at) >= self.config.heartbeat);
         if is_due && has_answered && is_level {
             self.leader.set_transfer(Some(Transfer { sent_at: Some(now), ..transfer }));

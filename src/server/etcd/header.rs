@@ -31,7 +31,7 @@ impl Call {
     /// The header of a response at this revision.
     pub(super) fn header(&self, revision: u64) -> ResponseHeader {
         let node_status = &self.api.node_status;
-        // The store's number changes with a restore, which makes clients drop their caches.
+        // The store id changes with a restore, which makes clients drop their caches.
         let cluster_id = node_status.store_or_stand_in().0 | HIGH_BIT;
         let raft = node_status.raft();
         ResponseHeader {

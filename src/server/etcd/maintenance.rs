@@ -52,8 +52,8 @@ impl Api {
 
 pub(super) async fn downgrade(call: &Call, _: DowngradeRequest) -> Result<DowngradeInfo, Error> {
     call.client.may_operate("downgrade").await?;
-    let text = "quorate: this is not etcd, so there is no version of etcd to go back to. `etcd.version` \
-                sets the version that clients see, and docs/upgrading.md shows the way to an older Quorate";
+    let text = "quorate: this is not etcd, so there is no version of etcd to downgrade to. `etcd.version` \
+                sets the version that clients see, and docs/upgrading.md shows how to downgrade Quorate";
     Err(Error::new(Code::FailedPrecondition, text))
 }
 

@@ -160,7 +160,7 @@ impl Method {
         if credentials.requires_leader {
             api.require_leader(matches!(self.handler, Handler::Stream(_))).await?;
         }
-        if self.would_wait_in_vain(api) {
+        if self.cannot_be_served(api) {
             return Err(Error::NO_LEADER);
         }
         let call = Call::new(api, &credentials);
@@ -198,7 +198,7 @@ impl Method {
     /// Whether to refuse a lock or a watch at once, because this node cannot serve it. Other calls
     /// are refused by the forwarder, unless they need no leader. A watch without a leader is
     /// allowed, as in etcd.
-    fn would_wait_in_vain(&self, api: &Api) -> bool {
+    fn cannot_be_served(&self, api: &Api) -> bool {
         let is_stuck = || supervisor::refusal().is_some();
         let inability = || api.node_status.raft().inability;
         match self.handler {

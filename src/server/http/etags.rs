@@ -31,7 +31,7 @@ struct Tag {
     text: String,
 }
 
-/// A key's tag, which changes with every write. It includes the store's number, because different
+/// A key's tag, which changes with every write. It includes the store id, because different
 /// stores use the same revisions.
 pub(super) fn entry_tag(store: StoreId, mod_revision: u64) -> String {
     format!("\"{store:x}-{mod_revision}\"")

@@ -1,4 +1,4 @@
-//! What an operator asks after an incident: the timeline, the time, and who holds a lease.
+//! What an operator asks after an incident: the event log, the time, and who holds a lease.
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_actors::monitoring::client_stats::Scope;

@@ -73,7 +73,7 @@ pub(super) async fn put_key(request: &Head<'_>, web: &Web, body: Payload) -> Ans
         None => web.write(&client, request, &params, &key, Op::Put(put)).await?,
     };
     if client.way() == Way::RelayedHttp {
-        // The write is done, so a failure here must not be reported. Without the store's number,
+        // The write is done, so a failure here must not be reported. Without the store id,
         // the `ETag` just matches nothing.
         drop(web.learn_store(&client).await);
     }
@@ -217,7 +217,7 @@ impl Web {
         Ok((op, write_id(idempotency_key, acked(request.headers())?)))
     }
 
-    /// Catches up with the leader if this node does not know the store's number. After a restart,
+    /// Catches up with the leader if this node does not know the store id. After a restart,
     /// a node can pass a write on before it has applied the entry with that number.
     async fn learn_store(&self, client: &Client) -> Result<(), Failure> {
         let node_status = &self.node_status;

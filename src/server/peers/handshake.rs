@@ -8,7 +8,7 @@ use quorate_actors::peer_actor::handshake::{
     stop_if_fenced, with_other_disk,
 };
 use quorate_actors::runtime::sockets::websocket::{Ended, WebSocket};
-use quorate_core::handshake::{Disk, Peer, judge_founder};
+use quorate_core::handshake::{Disk, Peer, judge_bootstrap_member};
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
     encode_handshake,
@@ -64,7 +64,7 @@ impl Acceptor {
         self.judge_proof(&hello, &challenge, &proof)?;
         admit(&self.node_status, peer).await?;
         if upgrade.is_empty {
-            judge_founder(&self.node_status.membership().1, hello.from)?;
+            judge_bootstrap_member(&self.node_status.membership().1, hello.from)?;
         }
         say(socket, &Handshake::Welcome).await?;
         Ok((hello, level))

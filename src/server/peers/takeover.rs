@@ -16,9 +16,9 @@ pub(crate) async fn stage(request: HttpRequest, acceptor: web::Data<Acceptor>) -
         return HttpResponse::Forbidden().finish();
     }
     let Acceptor { settings, node_status, .. } = &**acceptor;
-    let (_, mut founders) = node_status.membership();
-    founders.members.retain(|it| it.added == Index(0) && !node_status.has_met(it));
-    let awaited: Vec<_> = founders.members.iter().map(|it| &it.peer).collect();
+    let (_, mut bootstrap_members) = node_status.membership();
+    bootstrap_members.members.retain(|it| it.added == Index(0) && !node_status.has_met(it));
+    let awaited: Vec<_> = bootstrap_members.members.iter().map(|it| &it.peer).collect();
     HttpResponse::Ok().json(json!({"running": {
         "name": settings.cluster, "cluster": settings.cluster_id,
         "former": settings.former_cluster, "awaited": awaited,

@@ -28,7 +28,7 @@ pub(super) fn add(fields: &mut Value, id: NodeId, states: &Nodes, crown: Option<
     if let Some(report) = state.current() {
         fields["disk"] = json!(disk(report));
         fields["unlinked"] = json!(report.status.disconnected);
-    } else if states.values().any(|reporter| vouches(reporter, id, state)) {
+    } else if states.values().any(|reporter| confirms(reporter, id, state)) {
         fields["vouched"] = json!(true);
     }
 }
@@ -50,7 +50,7 @@ fn disk(report: &Report) -> Option<&'static str> {
 }
 
 /// Whether `reporter` has heard from node `id` since `id` stopped answering this node.
-fn vouches(reporter: &NodeState, id: NodeId, silent: &NodeState) -> bool {
+fn confirms(reporter: &NodeState, id: NodeId, silent: &NodeState) -> bool {
     let Some(Report { status, .. }) = reporter.current() else { return false };
     contact_ms(status, id).is_some_and(|ms| {
         let is_newer =

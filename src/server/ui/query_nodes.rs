@@ -1,8 +1,8 @@
-//! Asks all nodes about their clients, timelines or status, or one node to close a connection.
+//! Asks all nodes about their clients, event logs or status, or one node to close a connection.
 //! Each question takes a connection of its own on the lane for reports, so nothing runs while nobody asks.
 
 use futures_util::future::join_all;
-use quorate_actors::events::timeline::Record;
+use quorate_actors::events::event_log::Record;
 use quorate_actors::monitoring::client_stats::{Question, Scope, Top};
 use quorate_actors::peer_actor::link::connect;
 use quorate_protocol::types::NodeId;
@@ -43,7 +43,7 @@ pub struct Events {
     pub events: Vec<NodeEvent>,
 }
 
-/// A record of a node's timeline.
+/// A record of a node's event log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeEvent {
@@ -78,13 +78,13 @@ impl Collector {
         })
     }
 
-    /// Merges the members' timelines from a time on.
+    /// Merges the members' event logs from a time on.
     pub(crate) async fn events(&self, since_ms: u64, scope: Scope) -> Result<Events, Failure> {
-        let request = ReportRequest { timeline_ms: Some(since_ms), ..ReportRequest::default() };
-        let (nodes, timelines) = self.ask_all(request, |report| report.timeline).await?;
+        let request = ReportRequest { event_log_ms: Some(since_ms), ..ReportRequest::default() };
+        let (nodes, event_logs) = self.ask_all(request, |report| report.event_log).await?;
         let is_limited = scope != Scope::All;
         let mut events = Vec::new();
-        for (node, records) in timelines {
+        for (node, records) in event_logs {
             let shown = records.into_iter().filter(|it| !is_limited || it.is_for_everybody());
             events.extend(shown.map(|record| NodeEvent { record, node }));
         }

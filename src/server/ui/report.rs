@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_actors::events::Event;
-use quorate_actors::events::timeline::Record;
+use quorate_actors::events::event_log::Record;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
 use quorate_actors::node_status::NodeStatus;
@@ -31,8 +31,9 @@ pub(super) struct ReportRequest {
     pub top: Option<Question>,
     /// Closes the connection from this address, if it is in this scope.
     pub close: Option<(String, Scope)>,
-    /// Asks for the node's timeline from this time on.
-    pub timeline_ms: Option<u64>,
+    /// Asks for the node's event log from this time on.
+    #[serde(rename = "timeline_ms")]
+    pub event_log_ms: Option<u64>,
     /// Asks who holds this lease, or with 0 any lease.
     pub holders: Option<(u64, Scope)>,
     /// Leaves out the holders of leases with lower numbers.
@@ -70,7 +71,7 @@ pub struct Report {
     pub watches: i64,
     /// Entries applied since the node started.
     pub entries: u64,
-    /// Processor time used since the node started, in milliseconds.
+    /// CPU time used since the node started, in milliseconds.
     pub cpu_ms: u64,
     /// Resident memory, in bytes.
     pub memory: u64,
@@ -82,9 +83,9 @@ pub struct Report {
     /// Whether there was a connection to close, if that was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_closed: Option<bool>,
-    /// The node's timeline, if it was asked for.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeline: Option<Vec<Record>>,
+    /// The node's event log, if it was asked for.
+    #[serde(rename = "timeline", skip_serializing_if = "Option::is_none")]
+    pub event_log: Option<Vec<Record>>,
     /// The holders of leases, if they were asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holders: Option<Vec<Holder>>,
@@ -112,7 +113,7 @@ pub struct Reporter {
 impl Reporter {
     /// Builds a report. Returns `None` if the node is stopping.
     pub(super) async fn report(&self, request: ReportRequest) -> Option<Report> {
-        let ReportRequest { since, top, close, timeline_ms, holders, first_lease } = request;
+        let ReportRequest { since, top, close, event_log_ms, holders, first_lease } = request;
         let (holders, more_holders) = match holders {
             Some((lease, scope)) => {
                 let leases = if lease == 0 { first_lease..=u64::MAX } else { lease..=lease };
@@ -129,8 +130,8 @@ impl Reporter {
             Some(question) => Some(Box::new(self.gateway.top(question).await?)),
             None => None,
         };
-        let Past { events, timeline, backup_ms } =
-            self.node_status.event_store.recall(since, EVENTS, timeline_ms).await;
+        let Past { events, event_log, backup_ms } =
+            self.node_status.event_store.recall(since, EVENTS, event_log_ms).await;
         let status = self.gateway.figures();
         let node_status = &self.node_status;
         let metrics = &self.gateway.metrics;
@@ -152,7 +153,7 @@ impl Reporter {
             events,
             top,
             has_closed,
-            timeline,
+            event_log,
             holders,
             more_holders,
             backup_ms,

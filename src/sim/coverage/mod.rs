@@ -191,7 +191,7 @@ sometimes! {
     /// a node could not rebuild its state, because its checkpoint was damaged too
     RebuildNeededASnapshot,
     /// a full checkpoint replaced a damaged one
-    CheckpointMended,
+    CheckpointRepaired,
     /// a checkpoint replaced one of the same entry
     CheckpointRepeated,
     /// a snapshot replaced a state of the same entry

@@ -10,7 +10,7 @@ type Kind = (&'static str, fn(&Decision) -> bool);
 pub const KINDS: &[Kind] = &[
     ("start", |it| matches!(it, Decision::Start)),
     ("repair the checkpoint", |it| matches!(it, Decision::Repair { .. })),
-    ("found", |it| matches!(it, Decision::Found)),
+    ("found", |it| matches!(it, Decision::Bootstrap)),
     ("join", |it| matches!(it, Decision::Join(_))),
     ("take over", |it| matches!(it, Decision::TakeOver { .. })),
     ("force", |it| matches!(it, Decision::Force)),

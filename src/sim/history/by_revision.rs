@@ -69,7 +69,7 @@ fn is_on_keys(op: &Op) -> bool {
 
 /// Checks that the indexes respect real time, and give the same order as the revisions.
 fn check_indexes(history: &[Operation]) -> Result<(), Violation> {
-    let has_index = |operation: &&Operation| matches!(operation.execution(), Execution::Done(told) if told.place().is_some_and(|(_, index)| index > 0));
+    let has_index = |operation: &&Operation| matches!(operation.execution(), Execution::Done(reported) if reported.place().is_some_and(|(_, index)| index > 0));
     let indexed: Vec<Operation> = history.iter().filter(has_index).cloned().collect();
     let order = Order::of(&indexed)?;
     match order.answers.windows(2).find(|pair| pair[0].revision > pair[1].revision) {
@@ -84,7 +84,7 @@ fn check_indexes(history: &[Operation]) -> Result<(), Violation> {
 /// An operation that was answered.
 struct Answer<'a> {
     operation: &'a Operation,
-    told: &'a Success,
+    reported: &'a Success,
     revision: u64,
     /// The store's revision when the operation began to execute. If the operation wrote, this is
     /// one below the answer's revision.
@@ -93,13 +93,13 @@ struct Answer<'a> {
 
 impl<'a> Answer<'a> {
     fn of(operation: &'a Operation) -> Option<Result<Self, Violation>> {
-        let Execution::Done(told) = operation.execution() else { return None };
-        let Some((revision, _)) = told.place() else {
+        let Execution::Done(reported) = operation.execution() else { return None };
+        let Some((revision, _)) = reported.place() else {
             let message = "the answer belongs to another kind of operation";
             return Some(Err(Violation::new(Rule::Index, [operation], message)));
         };
-        let sees = revision.saturating_sub(has_written(&operation.op, told).into());
-        Some(Ok(Self { operation, told, revision, sees }))
+        let sees = revision.saturating_sub(has_written(&operation.op, reported).into());
+        Some(Ok(Self { operation, reported, revision, sees }))
     }
 
     fn check_real_time(&self, lower_bounds: &LowerBounds<'_>) -> Result<(), Violation> {
@@ -149,17 +149,17 @@ impl Store {
     }
 
     fn check(&mut self, answer: &Answer<'_>) -> Result<(), Violation> {
-        let Answer { operation, told, revision, sees } = *answer;
+        let Answer { operation, reported, revision, sees } = *answer;
         let wrong = |rule, message| Err(Violation::new(rule, [operation], message));
         if revision > self.newest {
             return wrong(Rule::Revision, format!("the store never reached revision {revision}"));
         }
         let mut draft = DraftModel::at(&self.past, sees);
-        if !draft.execute(&operation.op, Some(told)) {
+        if !draft.execute(&operation.op, Some(reported)) {
             let op = &operation.op;
             return wrong(
                 Rule::Answer,
-                format!("at revision {sees}, {op:?} cannot yield {told:?}"),
+                format!("at revision {sees}, {op:?} cannot yield {reported:?}"),
             );
         }
         let events =

@@ -11,20 +11,20 @@ use super::{Execution, Operation};
 pub(super) fn explains(operations: &[&Operation]) -> bool {
     let mut order = Vec::new();
     for operation in operations {
-        let Execution::Done(told) = operation.execution() else { continue };
-        let Some((_, index)) = told.place() else { return false };
-        let is_read = !model::has_written(&operation.op, told);
-        order.push((index, is_read, operation.invoked, operation, told));
+        let Execution::Done(reported) = operation.execution() else { continue };
+        let Some((_, index)) = reported.place() else { return false };
+        let is_read = !model::has_written(&operation.op, reported);
+        order.push((index, is_read, operation.invoked, operation, reported));
     }
     order.sort_by_key(|(index, is_read, invoked, ..)| (*index, *is_read, *invoked));
     let mut state: State = None;
     let mut newest: u64 = 0;
-    for (_, _, invoked, operation, told) in order {
+    for (_, _, invoked, operation, reported) in order {
         if operation.ended.is_some_and(|ended| ended < newest) {
             return false;
         }
         newest = newest.max(invoked);
-        match model::step(&operation.op, told, &state, Span::ANY) {
+        match model::step(&operation.op, reported, &state, Span::ANY) {
             Some(after) => state = after,
             None => return false,
         }

@@ -126,10 +126,10 @@ impl KeyHistory<'_> {
 /// The key's state after an answer; `None` if the answer is impossible in the state `before`.
 fn advance(answer: &Answer<'_>, before: &State) -> Option<State> {
     let mut before = before.clone();
-    model::learn_before(answer.told, &mut before);
+    model::learn_before(answer.reported, &mut before);
     let revision = Span::exact(answer.revision);
-    let mut after = model::step(&answer.operation.op, answer.told, &before, revision)?;
-    model::learn_after(answer.told, &mut after);
+    let mut after = model::step(&answer.operation.op, answer.reported, &before, revision)?;
+    model::learn_after(answer.reported, &mut after);
     Some(after)
 }
 

@@ -103,12 +103,12 @@ impl Effect {
 
 /// The effect of `op` on a key. If that depends on an unknown revision, the answer decides. Without
 /// an answer, the operation is assumed to take effect.
-pub(super) fn effect(op: &Op, told: Option<&Success>, before: &State) -> Effect {
+pub(super) fn effect(op: &Op, reported: Option<&Success>, before: &State) -> Effect {
     match op {
         Op::Put(put) => Effect::Write(put.value.clone(), Some(put.lease)),
         Op::Append(append) => Effect::Write(joined(before, &append.value), None),
         Op::Delete(_) => Effect::Remove,
-        Op::CompareAndSwap(swap) if is_expected(swap, told, before) => match &swap.value {
+        Op::CompareAndSwap(swap) if is_expected(swap, reported, before) => match &swap.value {
             Some(value) => Effect::Write(value.clone(), None),
             None => Effect::Remove,
         },
@@ -141,28 +141,28 @@ pub(super) fn effect(op: &Op, told: Option<&Success>, before: &State) -> Effect 
 }
 
 /// The key's state after `op`; `None` if the answer is impossible in the state `before`.
-pub(super) fn step(op: &Op, told: &Success, before: &State, revision: Span) -> Option<State> {
-    if !is_length(op, told, before) {
+pub(super) fn step(op: &Op, reported: &Success, before: &State, revision: Span) -> Option<State> {
+    if !is_length(op, reported, before) {
         return None;
     }
-    let effect = effect(op, Some(told), before);
+    let effect = effect(op, Some(reported), before);
     if effect == Effect::Refuse {
         return None;
     }
     let kept = effect == Effect::Keep;
     let after = effect.apply(before, revision);
     let fits = match op {
-        Op::Put(put) => matches!(told, Success::Put { previous, .. }
+        Op::Put(put) => matches!(reported, Success::Put { previous, .. }
             if is_previous(op, put.return_previous, previous.as_ref(), before)),
         Op::Append(_) => true,
-        Op::Get(_) => matches!(told, Success::Get { entry, .. }
+        Op::Get(_) => matches!(reported, Success::Get { entry, .. }
             if is_entry(op, entry.as_ref(), before)),
-        Op::Delete(delete) => matches!(told, Success::Delete { deleted, previous, .. }
+        Op::Delete(delete) => matches!(reported, Success::Delete { deleted, previous, .. }
             if *deleted == u64::from(before.is_some())
                 && is_previous(op, delete.return_previous, previous.as_ref(), before)),
-        Op::CompareAndSwap(_) => matches!(told, Success::CompareAndSwap { swapped, entry, .. }
+        Op::CompareAndSwap(_) => matches!(reported, Success::CompareAndSwap { swapped, entry, .. }
             if *swapped != kept && is_entry(op, entry.as_ref(), &after)),
-        Op::Increment(_) => matches!(told, Success::Increment { number, .. }
+        Op::Increment(_) => matches!(reported, Success::Increment { number, .. }
             if after.as_ref().is_some_and(|entry| parsed(&entry.value) == Some(*number))),
         _ => true,
     };
@@ -171,22 +171,22 @@ pub(super) fn step(op: &Op, told: &Success, before: &State, revision: Span) -> O
 
 /// Whether an append returned the right length; true for other operations. Checked first because it
 /// does not copy the value.
-fn is_length(op: &Op, told: &Success, before: &State) -> bool {
+fn is_length(op: &Op, reported: &Success, before: &State) -> bool {
     let Op::Append(append) = op else { return true };
     let found = before.as_ref().map_or(0, |entry| entry.value.len());
-    matches!(told, Success::Append { length, .. }
+    matches!(reported, Success::Append { length, .. }
         if *length == (found + append.value.len()) as u64)
 }
 
 /// Whether the answer shows that the operation increased the revision.
-pub(super) fn has_written(op: &Op, told: &Success) -> bool {
+pub(super) fn has_written(op: &Op, reported: &Success) -> bool {
     match op {
         Op::Put(_) | Op::Append(_) | Op::Increment(_) => true,
-        Op::Delete(_) => matches!(told, Success::Delete { deleted, .. } if *deleted > 0),
+        Op::Delete(_) => matches!(reported, Success::Delete { deleted, .. } if *deleted > 0),
         Op::CompareAndSwap(swap) => {
             // Deleting a key that is expected to be absent succeeds and changes nothing.
             let found = !matches!(swap.expect, Expect::Absent | Expect::ModRevision(0));
-            matches!(told, Success::CompareAndSwap { swapped: true, .. })
+            matches!(reported, Success::CompareAndSwap { swapped: true, .. })
                 && (found || swap.value.is_some())
         }
         _ => false,
@@ -194,19 +194,19 @@ pub(super) fn has_written(op: &Op, told: &Success) -> bool {
 }
 
 /// Learns the key's revisions from an answer that shows the entry before the operation.
-pub(super) fn learn_before(told: &Success, before: &mut State) {
-    if let Some(Some(shown)) = shown_before(told) {
+pub(super) fn learn_before(reported: &Success, before: &mut State) {
+    if let Some(Some(shown)) = shown_before(reported) {
         learn(before, shown);
     }
 }
 
 /// The key's version before the operation, if the answer shows it; 0 for an absent key.
-pub(super) fn version_before(told: &Success) -> Option<u64> {
-    shown_before(told).map(|shown| shown.map_or(0, |shown| shown.version))
+pub(super) fn version_before(reported: &Success) -> Option<u64> {
+    shown_before(reported).map(|shown| shown.map_or(0, |shown| shown.version))
 }
 
-fn shown_before(told: &Success) -> Option<Option<&KeyValue>> {
-    match told {
+fn shown_before(reported: &Success) -> Option<Option<&KeyValue>> {
+    match reported {
         Success::Put { previous, .. } | Success::Delete { previous, .. } => {
             previous.as_ref().map(Option::as_ref)
         }
@@ -227,8 +227,8 @@ pub(super) fn may_remove(op: &Op) -> bool {
 }
 
 /// Learns the key's revisions from an answer that shows the entry after the operation.
-pub(super) fn learn_after(told: &Success, after: &mut State) {
-    if let Success::CompareAndSwap { swapped: true, entry: Some(shown), .. } = told {
+pub(super) fn learn_after(reported: &Success, after: &mut State) {
+    if let Success::CompareAndSwap { swapped: true, entry: Some(shown), .. } = reported {
         learn(after, shown);
     }
 }
@@ -241,8 +241,8 @@ fn learn(state: &mut State, shown: &KeyValue) {
 }
 
 /// Whether the answer has the correct previous entry, and has it only if it was requested.
-fn is_previous(op: &Op, asked: bool, told: Option<&Option<KeyValue>>, before: &State) -> bool {
-    match told {
+fn is_previous(op: &Op, asked: bool, reported: Option<&Option<KeyValue>>, before: &State) -> bool {
+    match reported {
         Some(shown) => asked && is_entry(op, shown.as_ref(), before),
         None => !asked,
     }
@@ -265,13 +265,13 @@ fn is_entry(op: &Op, shown: Option<&KeyValue>, state: &State) -> bool {
     }
 }
 
-fn is_expected(swap: &CompareAndSwap, told: Option<&Success>, before: &State) -> bool {
+fn is_expected(swap: &CompareAndSwap, reported: Option<&Success>, before: &State) -> bool {
     match &swap.expect {
         Expect::Absent | Expect::ModRevision(0) => before.is_none(),
         Expect::Value(value) => before.as_ref().is_some_and(|entry| entry.value == value),
         Expect::ModRevision(revision) => before.as_ref().is_some_and(|entry| {
             let known = entry.modified.low == entry.modified.high;
-            let believed = !matches!(told, Some(Success::CompareAndSwap { swapped: false, .. }));
+            let believed = !matches!(reported, Some(Success::CompareAndSwap { swapped: false, .. }));
             entry.modified.allows(*revision) && (known || believed)
         }),
     }

@@ -50,20 +50,20 @@ impl<'a> DraftModel<'a> {
     }
 
     /// Executes an operation. Returns `false` if it fails, or if it would not give this answer.
-    pub(super) fn execute(&mut self, op: &Op, told: Option<&Success>) -> bool {
+    pub(super) fn execute(&mut self, op: &Op, reported: Option<&Success>) -> bool {
         match op {
-            Op::Transaction(transaction) => self.transact(transaction, told),
-            Op::Range(range) => told.is_none_or(|told| self.is_page(range, told)),
+            Op::Transaction(transaction) => self.transact(transaction, reported),
+            Op::Range(range) => reported.is_none_or(|reported| self.is_page(range, reported)),
             Op::DeleteRange(delete) => {
                 let found = self.entries(&delete.keys);
                 self.changed.extend(found.iter().map(|(key, _)| (key.clone(), None)));
-                told.is_none_or(|told| {
-                    matches!(told, Success::DeleteRange { deleted, previous, .. }
+                reported.is_none_or(|reported| {
+                    matches!(reported, Success::DeleteRange { deleted, previous, .. }
                         if *deleted == found.len() as u64
                             && previous.as_deref().map(pairs) == delete.return_previous.then_some(found))
                 })
             }
-            _ => op.key().is_some_and(|key| self.on_key(key, op, told)),
+            _ => op.key().is_some_and(|key| self.on_key(key, op, reported)),
         }
     }
 
@@ -74,33 +74,33 @@ impl<'a> DraftModel<'a> {
         self.changed.extend(attached.map(|(key, _)| (key, None)));
     }
 
-    fn on_key(&mut self, key: &Bytes, op: &Op, told: Option<&Success>) -> bool {
+    fn on_key(&mut self, key: &Bytes, op: &Op, reported: Option<&Success>) -> bool {
         let before = match op {
             Op::Get(get) if get.revision != 0 => self.past.at(key, get.revision),
             _ => self.get(key),
         };
         let next = Span::exact(self.revision + 1);
-        let effect = model::effect(op, told, &before);
+        let effect = model::effect(op, reported, &before);
         let is_right = effect != Effect::Refuse
-            && told.is_none_or(|told| model::step(op, told, &before, next).is_some());
+            && reported.is_none_or(|reported| model::step(op, reported, &before, next).is_some());
         if effect.writes(&before) {
             self.changed.insert(key.clone(), effect.apply(&before, next));
         }
         is_right
     }
 
-    fn transact(&mut self, transaction: &Transaction, told: Option<&Success>) -> bool {
+    fn transact(&mut self, transaction: &Transaction, reported: Option<&Success>) -> bool {
         let mut verdicts = transaction.compare.iter().map(|compare| self.holds(compare));
         let Some(holds) = verdicts.find(|it| *it != Some(true)).unwrap_or(Some(true)) else {
             return false;
         };
         let ops = if holds { &transaction.success } else { &transaction.failure };
-        match told {
+        match reported {
             None => ops.iter().all(|op| self.execute(op, None)),
             Some(Success::Transaction { succeeded, results, .. }) => {
                 *succeeded == holds
                     && results.len() == ops.len()
-                    && ops.iter().zip(results).all(|(op, told)| self.execute(op, Some(told)))
+                    && ops.iter().zip(results).all(|(op, reported)| self.execute(op, Some(reported)))
             }
             Some(_) => false,
         }
@@ -128,8 +128,8 @@ impl<'a> DraftModel<'a> {
     }
 
     /// Whether the answer has the range's first entries. A page may end before the limit.
-    fn is_page(&self, range: &Range, told: &Success) -> bool {
-        let Success::Range { entries, count, more, .. } = told else { return false };
+    fn is_page(&self, range: &Range, reported: &Success) -> bool {
+        let Success::Range { entries, count, more, .. } = reported else { return false };
         let mut all = match range.revision {
             0 => self.entries(&range.keys),
             revision => Self::at(self.past, revision).entries(&range.keys),
@@ -166,14 +166,14 @@ impl<'a> DraftModel<'a> {
 
 /// Whether the answer shows that the operation increased the revision.
 #[must_use]
-pub fn has_written(op: &Op, told: &Success) -> bool {
-    match (op, told) {
+pub fn has_written(op: &Op, reported: &Success) -> bool {
+    match (op, reported) {
         (Op::Transaction(transaction), Success::Transaction { succeeded, results, .. }) => {
             let ops = if *succeeded { &transaction.success } else { &transaction.failure };
-            ops.iter().zip(results).any(|(op, told)| has_written(op, told))
+            ops.iter().zip(results).any(|(op, reported)| has_written(op, reported))
         }
         (Op::DeleteRange(_), Success::DeleteRange { deleted, .. }) => *deleted > 0,
-        _ => model::has_written(op, told),
+        _ => model::has_written(op, reported),
     }
 }
 

@@ -12,7 +12,7 @@ use super::{Execution, Operation, model};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Answer<'a> {
     pub(super) operation: &'a Operation,
-    pub(super) told: &'a Success,
+    pub(super) reported: &'a Success,
     pub(super) index: u64,
     pub(super) revision: u64,
     /// How many unanswered writes took effect before this operation, derived from its revision.
@@ -31,7 +31,7 @@ impl Answer<'_> {
 
     /// Whether the answer shows that the operation increased the revision.
     pub(super) fn has_written(&self) -> bool {
-        model::has_written(&self.operation.op, self.told)
+        model::has_written(&self.operation.op, self.reported)
     }
 }
 
@@ -89,13 +89,13 @@ impl<'a> Order<'a> {
             }
             Execution::Not if operation.op.is_write() => self.refused.push(operation),
             Execution::Not => {}
-            Execution::Done(told) => {
-                let Some((revision, index)) = told.place() else {
+            Execution::Done(reported) => {
+                let Some((revision, index)) = reported.place() else {
                     let message = "the answer belongs to another kind of operation";
                     return Err(Violation::new(Rule::Index, [operation], message));
                 };
                 *self.done.entry(operation.op.name()).or_default() += 1;
-                self.answers.push(Answer { operation, told, index, revision, unanswered: 0 });
+                self.answers.push(Answer { operation, reported, index, revision, unanswered: 0 });
             }
         }
         Ok(())

@@ -39,9 +39,9 @@ pub(super) fn replay(order: &Order<'_>, log: &[LoggedWrite]) -> Result<u64, Viol
         while let Some(answer) = answers.next_if(|answer| answer.index < write.index) {
             store.answer_outside(answer)?;
         }
-        let told =
+        let reported =
             answers.next_if(|answer| answer.index == write.index && answer.operation.op.is_write());
-        match told {
+        match reported {
             Some(answer) => store.answer_logged(answer, write)?,
             None if store.execute(&write.op) => unclaimed.push(write),
             None => {}
@@ -99,11 +99,11 @@ impl<'a> Store<'a> {
     }
 
     fn answer(&mut self, answer: &Answer<'a>) -> Result<(), Violation> {
-        let Answer { operation, told, index, .. } = *answer;
+        let Answer { operation, reported, index, .. } = *answer;
         let Some(key) = operation.op.key() else { return Ok(()) };
         let state = self.keys.entry(key).or_default();
         self.revision += u64::from(model::effect(&operation.op, None, state).writes(state));
-        let Some(after) = model::step(&operation.op, told, state, Span::exact(self.revision))
+        let Some(after) = model::step(&operation.op, reported, state, Span::exact(self.revision))
         else {
             return Err(wrong_answer(operation, index, state));
         };

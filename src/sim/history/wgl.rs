@@ -146,7 +146,7 @@ enum SearchResult {
 #[derive(Debug)]
 struct Call<'a> {
     op: &'a Op,
-    told: &'a Success,
+    reported: &'a Success,
     /// The highest version that the key may have before this call.
     version: u64,
 }
@@ -199,9 +199,9 @@ impl<'a> Search<'a> {
             let Operation { op, invoked, ended, .. } = *operation;
             let known = ended.is_some_and(|ended| ended <= until);
             match operation.execution() {
-                Execution::Done(told) if known || until == u64::MAX => {
-                    let version = model::version_before(told).filter(|_| rises);
-                    calls.push(Call { op, told, version: version.unwrap_or(u64::MAX) });
+                Execution::Done(reported) if known || until == u64::MAX => {
+                    let version = model::version_before(reported).filter(|_| rises);
+                    calls.push(Call { op, reported, version: version.unwrap_or(u64::MAX) });
                     times.push((*invoked, ended.unwrap_or(u64::MAX)));
                 }
                 Execution::Done(_) | Execution::Maybe if op.is_write() => {
@@ -244,7 +244,7 @@ impl<'a> Search<'a> {
         match cursor {
             Cursor::Entry(entry) => {
                 let call = self.calls.get(self.list.operation(entry))?;
-                let after = model::step(call.op, call.told, &self.state, Span::ANY)?;
+                let after = model::step(call.op, call.reported, &self.state, Span::ANY)?;
                 let is_read = !call.op.is_write();
                 (is_read || self.is_in_time(&after, self.list.operation(entry))).then_some(after)
             }

@@ -50,11 +50,11 @@ impl ClientOutcomes {
                 // Not every answer includes the index of its entry.
                 let named = success.place().map(|(_, index)| index);
                 let index = named.or(state.executed).unwrap_or(0);
-                let told = Ok(success.clone());
+                let reported = Ok(success.clone());
                 let so = known.oracle.at(index).is_some_and(|execution| {
                     execution.fresh
                         && self.posted.get(&(execution.session, execution.id)) == Some(&call)
-                        && execution.result.as_ref().is_some_and(|result| same(result, &told))
+                        && execution.result.as_ref().is_some_and(|result| same(result, &reported))
                 });
                 if !so {
                     let at = known.oracle.at(index);

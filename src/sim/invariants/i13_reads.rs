@@ -19,7 +19,7 @@ pub(super) struct Reads {
     /// The highest committed index at the time each read arrived.
     floors: BTreeMap<(NodeId, Ticket), Index>,
     /// The read indexes that leaders sent to followers.
-    told: BTreeSet<(NodeId, Index)>,
+    reported: BTreeSet<(NodeId, Index)>,
 }
 
 impl Invariant for Reads {
@@ -44,14 +44,14 @@ impl Invariant for Reads {
                         "node {from} allows a follower's read in term {term}, and led in {led:?}"
                     ));
                 }
-                self.told.insert((*to, *index));
+                self.reported.insert((*to, *index));
             }
             Fact::Sent {
                 to,
                 message: Message::Shortcut { step: Shortcut::Offer(_, offer), .. },
                 ..
             } => {
-                self.told.insert((*to, offer.index));
+                self.reported.insert((*to, offer.index));
             }
             Fact::Refused { node, ticket, .. } => drop(self.floors.remove(&(*node, *ticket))),
             Fact::Stopped { node, .. } => self.floors.retain(|(of, _), _| of != node),
@@ -60,7 +60,7 @@ impl Invariant for Reads {
                     return Err(format!("node {node} allows a read that nobody waits for"));
                 };
                 let role = known.nodes.get(node).and_then(|image| image.role);
-                if role != Some(RoleKind::Leader) && !self.told.contains(&(*node, *index)) {
+                if role != Some(RoleKind::Leader) && !self.reported.contains(&(*node, *index)) {
                     return Err(format!("node {node} allows a read at {index} and is {role:?}"));
                 }
                 if *index < floor {

@@ -29,10 +29,10 @@ impl WatchDelivery {
         events: &Events,
     ) -> Result<(), String> {
         let (client, token) = name;
-        let Some((watch, told)) = self.0.get_mut(&name) else {
+        let Some((watch, reported)) = self.0.get_mut(&name) else {
             return Err(format!("client {client} gets events of watch {token}, which has ended"));
         };
-        let Some(before) = *told else {
+        let Some(before) = *reported else {
             return Err(format!("watch {token} of client {client} delivers before it has begun"));
         };
         let at = events.revision;
@@ -63,15 +63,15 @@ impl WatchDelivery {
                 events.events
             ));
         }
-        *told = Some(at);
+        *reported = Some(at);
         Ok(())
     }
 }
 
 /// Whether a watch that ends could have continued, because the lost revisions did not change its
 /// keys.
-fn could_go_on(known: &GlobalState, watch: &Watch, told: Option<u64>, failure: &Failure) -> bool {
-    let from = told.map_or(watch.from_revision, |told| told + 1);
+fn could_go_on(known: &GlobalState, watch: &Watch, reported: Option<u64>, failure: &Failure) -> bool {
+    let from = reported.map_or(watch.from_revision, |reported| reported + 1);
     !failure.message.contains("another store") && known.oracle.is_provably_quiet(watch, from)
 }
 
@@ -90,9 +90,9 @@ impl Invariant for WatchDelivery {
                 self.0.insert((*client, *token), ((*watch).clone(), None));
             }
             Fact::WatchBegan { client, token, revision } => {
-                if let Some((watch, told)) = self.0.get_mut(&(*client, *token)) {
+                if let Some((watch, reported)) = self.0.get_mut(&(*client, *token)) {
                     let from = watch.from_revision;
-                    *told = Some(if from == 0 { *revision } else { from - 1 });
+                    *reported = Some(if from == 0 { *revision } else { from - 1 });
                 }
             }
             Fact::WatchDelivered { client, token, events } => {
@@ -102,14 +102,14 @@ impl Invariant for WatchDelivery {
                 let watch = self.0.remove(&(*client, *token));
                 if watch
                     .as_ref()
-                    .is_some_and(|(watch, told)| could_go_on(known, watch, *told, failure))
+                    .is_some_and(|(watch, reported)| could_go_on(known, watch, *reported, failure))
                 {
                     return Err(format!(
                         "quiet watch {token} of client {client} ends: {failure:?}"
                     ));
                 }
-                let told = watch.and_then(|(_, told)| told);
-                let is_behind = failure.revision.is_some_and(|oldest| told < Some(oldest));
+                let reported = watch.and_then(|(_, reported)| reported);
+                let is_behind = failure.revision.is_some_and(|oldest| reported < Some(oldest));
                 let may_be_gone = |oldest| known.oracle.may_begin_at(oldest);
                 let is_behind = is_behind && failure.revision.is_some_and(may_be_gone);
                 if failure.code != ErrorCode::Compacted || !is_behind {

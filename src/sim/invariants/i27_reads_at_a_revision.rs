@@ -33,12 +33,12 @@ fn expiry(known: &GlobalState, key: &Bytes) -> Expiry {
 }
 
 fn check_expiry(key: &Bytes, possible: &[Expiry], outcome: &Outcome) -> Result<(), String> {
-    let told = match outcome {
-        Outcome::Done(Success::Lease(told)) => Some((told.lease, told.ttl_ms)),
+    let reported = match outcome {
+        Outcome::Done(Success::Lease(reported)) => Some((reported.lease, reported.ttl_ms)),
         Outcome::NotExecuted(failure) if failure.code == ErrorCode::NotFound => None,
         _ => return Ok(()),
     };
-    let is_true = possible.contains(&told);
+    let is_true = possible.contains(&reported);
     is_true.then_some(()).ok_or_else(|| format!("{key:?} had {possible:?}, and not {outcome:?}"))
 }
 
@@ -48,8 +48,8 @@ impl Invariant for ReadsAtARevision {
     }
 
     fn claim(&self) -> &'static str {
-        "a read returns the data as of its revision, and old revisions are kept while there is \
-         room"
+        "a read returns the data as of its revision, and old revisions are kept within the \
+         history's limits"
     }
 
     fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
@@ -73,10 +73,10 @@ impl Invariant for ReadsAtARevision {
                 }
                 let Some(op) = self.asked.remove(call) else { return Ok(()) };
                 match outcome {
-                    Outcome::Done(told) => {
-                        let there = known.oracle.read_at(&op, told);
-                        if there.as_ref() != Some(told) {
-                            return Err(format!("{op:?} gives {told:?}; expected {there:?}"));
+                    Outcome::Done(reported) => {
+                        let there = known.oracle.read_at(&op, reported);
+                        if there.as_ref() != Some(reported) {
+                            return Err(format!("{op:?} gives {reported:?}; expected {there:?}"));
                         }
                     }
                     Outcome::NotExecuted(failure) if failure.code == ErrorCode::Compacted => {

@@ -24,7 +24,7 @@ pub(super) struct ResolveIsFinal {
     /// The index at which each write was executed.
     executed: BTreeMap<Name, u64>,
     /// The answers given for writes that were not executed.
-    told: BTreeMap<Name, &'static str>,
+    reported: BTreeMap<Name, &'static str>,
 }
 
 impl ResolveIsFinal {
@@ -38,19 +38,19 @@ impl ResolveIsFinal {
         let executed = self.executed.get(&name);
         let state = resolved.as_str();
         match (resolved, executed) {
-            (Resolved::Executed(told), Some(index)) => {
+            (Resolved::Executed(reported), Some(index)) => {
                 let result = known.oracle.at(*index).and_then(|at| at.result.as_ref());
                 let place = |result: &Success| result.place();
-                let is_it = result.is_some_and(|result| match (result, told) {
+                let is_it = result.is_some_and(|result| match (result, reported) {
                     // The answer does not identify its operation, so compare only revision and
                     // index.
-                    (Ok(result), Ok(told)) => place(result) == place(told),
-                    (Err(result), Err(told)) => result.code == told.code,
+                    (Ok(result), Ok(reported)) => place(result) == place(reported),
+                    (Err(result), Err(reported)) => result.code == reported.code,
                     (Ok(_), Err(_)) | (Err(_), Ok(_)) => false,
                 });
                 if !is_it {
                     return Err(format!(
-                        "write {session}:{id} gave {result:?}, but resolves to {told:?}"
+                        "write {session}:{id} gave {result:?}, but resolves to {reported:?}"
                     ));
                 }
             }
@@ -58,7 +58,7 @@ impl ResolveIsFinal {
                 return Err(format!("write {session}:{id} is said to be {state}: {executed:?}"));
             }
             (Resolved::NotExecuted, None) | (Resolved::Forgotten, _) => {
-                self.told.insert(name, state);
+                self.reported.insert(name, state);
             }
         }
         Ok(())
@@ -92,7 +92,7 @@ impl Invariant for ResolveIsFinal {
                 };
                 let name = (newest.session, newest.id);
                 self.executed.insert(name, newest.index);
-                if let Some(state) = self.told.get(&name) {
+                if let Some(state) = self.reported.get(&name) {
                     let (session, id) = name;
                     return Err(format!(
                         "write {session}:{id} is executed at {}, and was said to be {state}",

@@ -25,7 +25,7 @@ pub(super) struct RevokedTokens {
     /// Clients that certainly have no token.
     without: BTreeSet<u64>,
     /// Calls that were made without a valid token.
-    vain: BTreeMap<u64, u64>,
+    unauthorized: BTreeMap<u64, u64>,
 }
 
 impl RevokedTokens {
@@ -34,7 +34,7 @@ impl RevokedTokens {
         self.newest.insert(client, call);
         if !takes {
             self.without.remove(&client);
-            self.vain.retain(|_, caller| *caller != client);
+            self.unauthorized.retain(|_, caller| *caller != client);
         }
     }
 
@@ -68,13 +68,13 @@ impl Invariant for RevokedTokens {
                 }
             }
             Fact::Invoked { client, call, .. } if self.without.contains(client) => {
-                self.vain.insert(*call, *client);
+                self.unauthorized.insert(*call, *client);
             }
             Fact::Completed { client: TOKEN_ADMIN, call, outcome } => {
                 self.note_token_outcome(*call, outcome);
             }
             Fact::Completed { call, outcome, .. } => {
-                if let (Some(client), Outcome::Done(success)) = (self.vain.remove(call), outcome) {
+                if let (Some(client), Outcome::Done(success)) = (self.unauthorized.remove(call), outcome) {
                     return Err(format!(
                         "client {client} has no token any more, and its call {call} gave {success:?}"
                     ));

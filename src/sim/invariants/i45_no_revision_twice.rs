@@ -1,5 +1,5 @@
 //! I45: a restored store never uses a revision that an earlier store may have used, even if that
-//! store was restored from the same backup. This matters because fencing numbers are revisions.
+//! store was restored from the same backup. This matters because fencing tokens are revisions.
 //!
 //! This catches a restore that raises the revision too little, and an answer given before the
 //! revision is raised.

@@ -15,7 +15,7 @@ use super::directory::Checkpoint;
 use super::launch::Flag;
 use super::node::Node;
 use super::operator::TIMEOUT_ROUNDS;
-use super::{FOUNDERS, HOSTS, Site};
+use super::{BOOTSTRAP_MEMBERS, HOSTS, Site};
 
 /// How many rounds the nodes get to notice a change, before the operator asks them.
 const SETTLE_ROUNDS: u64 = 100;
@@ -24,7 +24,8 @@ const DIAGNOSES: usize = 8;
 
 /// What the operator has at hand.
 struct Desk {
-    /// Whether `cluster.join` is set, so that an empty node joins instead of founding a cluster.
+    /// Whether `cluster.join` is set, so that an empty node joins instead of bootstrapping a
+    /// cluster.
     joins: bool,
     /// The backups that the operator has saved.
     backups: Vec<Checkpoint>,
@@ -42,9 +43,9 @@ enum Next {
 
 impl Site {
     pub(super) fn live_by_advice(&mut self) {
-        self.start_all(&FOUNDERS);
-        if self.await_service(&FOUNDERS).is_err() {
-            return self.history.violated("O4", "the founders do not serve".to_owned());
+        self.start_all(&BOOTSTRAP_MEMBERS);
+        if self.await_service(&BOOTSTRAP_MEMBERS).is_err() {
+            return self.history.violated("O4", "the bootstrap members do not serve".to_owned());
         }
         if let Some(leader) = self.some_leader().filter(|_| self.chance.percent(30)) {
             drop(self.replace(leader, NodeId(4), TIMEOUT_ROUNDS));
@@ -66,8 +67,8 @@ impl Site {
     }
 
     fn have_accident(&mut self, joins: bool) {
-        let host = self.chance.pick(&FOUNDERS);
-        let others = FOUNDERS.into_iter().filter(|id| *id != host);
+        let host = self.chance.pick(&BOOTSTRAP_MEMBERS);
+        let others = BOOTSTRAP_MEMBERS.into_iter().filter(|id| *id != host);
         match self.chance.below(10) {
             0..=2 => self.lose_directory(host),
             3 | 4 => {
@@ -77,7 +78,8 @@ impl Site {
             5 => self.stop(host),
             6 => self.start_service(host, joins),
             7 | 8 => self.links.apart = [host].into(),
-            // Out of the third node's reach, two empty ones of 0.8.0 can found a second cluster.
+            // Out of the third node's reach, two empty ones of 0.8.0 can bootstrap a second
+            // cluster.
             _ => {
                 self.links.apart = [host].into();
                 others.clone().for_each(|id| self.wipe(id));

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use quorate_core::file_consistency::StartupCheck;
-use quorate_core::founding::FIRST_TERM;
+use quorate_core::bootstrap::FIRST_TERM;
 use quorate_core::start::{
     self, Answers, Configured, Decision, EtcdFlags, Files, FirstStart, Flags, InterruptedRestore,
     Owner, RunningCluster, Step, decide,
@@ -37,7 +37,7 @@ impl Site {
         let Ok(parts) = parts else { return drop(self.stopped.insert(id, directory)) };
         let seed = self.chance.draw();
         let mut node = Node::new(id, directory, parts, (seed, self.snapshot_entries), self.now());
-        node.is_impatient = self.has_impatient_founders;
+        node.is_impatient = self.has_impatient_members;
         self.history.add_disk(id, node.incarnation());
         self.nodes.insert(id, node);
         self.check_new_disk(id);
@@ -57,7 +57,7 @@ impl Site {
             self.coverage.hit_start(&decision);
             match decision {
                 Decision::Start => return Ok(()),
-                Decision::Found => self.create(directory, LISTED, false)?,
+                Decision::Bootstrap => self.create(directory, LISTED, false)?,
                 Decision::Join(cluster_id) => self.create(directory, cluster_id, true)?,
                 Decision::Prepare(Step::Discard) => directory.discard()?,
                 Decision::Force => {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::founding::Answer;
-use quorate_core::handshake::{Peer, judge_founder};
+use quorate_core::bootstrap::Answer;
+use quorate_core::handshake::{Peer, judge_bootstrap_member};
 use quorate_core::wire::peer::RefusedWhy;
 use quorate_protocol::types::{Index, NodeId, StoreId};
 use quorate_protocol::wire::client::Conflict;
@@ -69,8 +69,8 @@ impl Site {
             return Some(Err((refused.why, false)));
         }
         let accepted = self.with_node(to, |node, _| {
-            let founder = judge_founder(&node.shared.status().membership, from);
-            Ok(node.admit(hello)?.and(if is_empty { founder } else { Ok(()) }))
+            let bootstrap_member = judge_bootstrap_member(&node.shared.status().membership, from);
+            Ok(node.admit(hello)?.and(if is_empty { bootstrap_member } else { Ok(()) }))
         })?;
         if let Err(refused) = accepted {
             return Some(Err((refused.why, true)));
@@ -103,9 +103,9 @@ impl Site {
                 Some(Err(_)) => Answer::Unverified,
             };
             let is_empty = node.is_empty();
-            if let Some(founding) = node.founding.as_mut().filter(|_| is_empty) {
-                founding.answered(to, answer);
-                let refused_by = founding.refused_by().clone();
+            if let Some(bootstrap) = node.bootstrap.as_mut().filter(|_| is_empty) {
+                bootstrap.answered(to, answer);
+                let refused_by = bootstrap.refused_by().clone();
                 if answer == Answer::Refused {
                     return node.directory.write(|it| it.first_start = Some(refused_by));
                 }
@@ -171,9 +171,9 @@ impl Site {
             return;
         }
         self.check_contact(from, to);
-        self.with_node(to, |node, now| match node.founding.as_mut().filter(|_| node.is_waiting) {
-            Some(founding) => {
-                founding.overheard(&message);
+        self.with_node(to, |node, now| match node.bootstrap.as_mut().filter(|_| node.is_waiting) {
+            Some(bootstrap) => {
+                bootstrap.overheard(&message);
                 Ok(())
             }
             None => node.feed(now, Input::Received { from, message }),

@@ -7,21 +7,21 @@ use bytes::Bytes;
 use quorate_protocol::types::NodeId;
 
 use super::launch::Flag;
-use super::{FOUNDERS, Site};
+use super::{BOOTSTRAP_MEMBERS, Site};
 
 /// Enough rounds for several elections.
 const ELECTION_ROUNDS: u64 = 150;
 
 impl Site {
     pub(super) fn lose_disks(&mut self) {
-        self.start_all(&FOUNDERS);
-        let leader = self.await_service(&FOUNDERS).ok().and_then(|()| self.some_leader());
+        self.start_all(&BOOTSTRAP_MEMBERS);
+        let leader = self.await_service(&BOOTSTRAP_MEMBERS).ok().and_then(|()| self.some_leader());
         let Some(leader) = leader else {
-            return self.history.violated("O4", "the founders do not serve".to_owned());
+            return self.history.violated("O4", "the bootstrap members do not serve".to_owned());
         };
-        let mut others: Vec<NodeId> = FOUNDERS.into_iter().filter(|id| *id != leader).collect();
+        let mut others: Vec<NodeId> = BOOTSTRAP_MEMBERS.into_iter().filter(|id| *id != leader).collect();
         others.rotate_left(usize::from(self.chance.percent(50)));
-        let [first, second] = others.try_into().expect("there are three founders");
+        let [first, second] = others.try_into().expect("there are three bootstrap members");
         let claim = if self.chance.percent(30) {
             self.go_away(leader);
             self.wipe(first);
@@ -81,22 +81,22 @@ mod tests {
     use super::*;
     use crate::chance::Chance;
 
-    fn lives(has_impatient_founders: bool) -> impl Iterator<Item = Site> {
+    fn lives(has_impatient_members: bool) -> impl Iterator<Item = Site> {
         (0..20).map(move |seed| {
             let mut site = Site::new(Chance::stream(seed, "lost disks", 0, 0));
-            site.has_impatient_founders = has_impatient_founders;
+            site.has_impatient_members = has_impatient_members;
             site.lose_disks();
             site
         })
     }
 
     #[test]
-    fn founders_that_do_not_wait_break_the_claim() {
+    fn bootstrap_members_that_do_not_wait_break_the_claim() {
         assert!(lives(true).any(|it| it.history.violations.iter().any(|it| it.invariant == "O7")));
     }
 
     #[test]
     fn some_lives_end_with_a_recorded_loss() {
-        assert!(lives(false).any(|it| FOUNDERS.iter().any(|id| it.directory(*id).is_fenced)));
+        assert!(lives(false).any(|it| BOOTSTRAP_MEMBERS.iter().any(|id| it.directory(*id).is_fenced)));
     }
 }

@@ -4,8 +4,8 @@
 //! back an older copy, add, remove, stop and start. Links are cut meanwhile, and the power fails between
 //! two file operations. The run ends with a correct procedure.
 //!
-//! The start's decision, the founders' wait, the handshake, the replica and the state are real. The
-//! log's files, sessions and clocks are left to [`world`](crate::world).
+//! The start's decision, the bootstrap members' wait, the handshake, the replica and the state are
+//! real. The log's files, sessions and clocks are left to [`world`](crate::world).
 //!
 //! | File | Job |
 //! |---|---|
@@ -49,13 +49,13 @@ pub const CLAIMS: [(&str, &str); 8] = [
     ("O4", "whatever an operator did before, a correct procedure ends in a serving cluster"),
     ("O5", "a joining, wiped or half-restored node answers nothing until it has the store"),
     ("O6", "an operator who follows the diagnosis loses no write that some node still had"),
-    ("O7", "empty nodes found no store while a listed node has one"),
+    ("O7", "empty nodes bootstrap no store while a listed node has one"),
     ("O8", "a log that was found to have gone back costs no write, under any later leader"),
 ];
 
 const HOSTS: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 /// The hosts in the configuration's list.
-const FOUNDERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+const BOOTSTRAP_MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// A message takes this long.
 const ROUND: Duration = Duration::from_millis(20);
 /// How many rounds pass between two attempts to connect.
@@ -74,7 +74,7 @@ struct Site {
     /// Raft's limit on the entries between checkpoints.
     snapshot_entries: u64,
     /// See [`Node::is_impatient`].
-    has_impatient_founders: bool,
+    has_impatient_members: bool,
     /// The directories of the stopped hosts. A running node owns its own.
     stopped: BTreeMap<NodeId, Directory>,
     nodes: BTreeMap<NodeId, Node>,
@@ -91,10 +91,10 @@ struct Site {
 #[must_use]
 pub fn run(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
     let mut site = Site::new(Chance::stream(seed, "lifecycle", 0, 0));
-    site.has_impatient_founders = has_impatient_founders(seed);
+    site.has_impatient_members = has_impatient_members(seed);
     site.live();
     coverage.add(&site.coverage);
-    if !site.has_impatient_founders {
+    if !site.has_impatient_members {
         let mut short = Site::new(Chance::stream(seed, "lost disks", 0, 0));
         short.lose_disks();
         site.history.violations.extend(short.history.violations);
@@ -106,14 +106,14 @@ pub fn run(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
 #[must_use]
 pub fn run_by_advice(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
     let mut site = Site::new(Chance::stream(seed, "advice", 0, 0));
-    site.has_impatient_founders = has_impatient_founders(seed);
+    site.has_impatient_members = has_impatient_members(seed);
     site.live_by_advice();
     coverage.add(&site.coverage);
     site.history.violations
 }
 
 /// Most lives have them, because they give the most second stores.
-fn has_impatient_founders(seed: u64) -> bool {
+fn has_impatient_members(seed: u64) -> bool {
     seed % 5 != 4
 }
 
@@ -123,7 +123,7 @@ impl Site {
             snapshot_entries: chance.between(4, 40),
             chance,
             round: 0,
-            has_impatient_founders: false,
+            has_impatient_members: false,
             stopped: HOSTS.into_iter().map(|id| (id, Directory::default())).collect(),
             nodes: BTreeMap::new(),
             links: Links::default(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
-use quorate_core::founding::{FIRST_TERM, Founding, FoundingDecision, Obstacle, founders};
+use quorate_core::bootstrap::{FIRST_TERM, Bootstrap, BootstrapDecision, Obstacle, bootstrap_members};
 use quorate_core::handshake::{Disk, Own, Peer, StoreNumber};
 use quorate_core::replica::{
     self, Applied, AppliedSummary, Apply, Effects, Proposal, Replica, Shared,
@@ -21,15 +21,15 @@ use quorate_state::feature_levels::LEVEL;
 use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, StateMachine, WriteOp};
 
 use super::directory::{Checkpoint, Directory, command_of};
-use super::{FOUNDERS, voters};
+use super::{BOOTSTRAP_MEMBERS, voters};
 use crate::chance::Chance;
 use crate::host::{Address, unlimited};
 
 type Host = crate::host::Host<Request, ()>;
 pub(super) type Input = replica::Input<Host>;
 
-/// How long a majority of [impatient](Node::is_impatient) founders waits for the third.
-const FOUNDERS_WAIT: Duration = Duration::from_millis(400);
+/// How long a majority of [impatient](Node::is_impatient) bootstrap members waits for the third.
+const BOOTSTRAP_WAIT: Duration = Duration::from_millis(400);
 
 /// What a reply belongs to.
 #[derive(Clone, PartialEq, Eq)]
@@ -59,10 +59,11 @@ pub(super) struct Node {
     /// The commands that the state has executed.
     pub(super) writes: BTreeSet<Bytes>,
     /// Present if the node has started without data.
-    pub(super) founding: Option<Founding>,
-    /// Whether it still waits for the other founders.
+    pub(super) bootstrap: Option<Bootstrap>,
+    /// Whether it still waits for the other bootstrap members.
     pub(super) is_waiting: bool,
-    /// Whether it founds a store without a silent node, as 0.8.0 does. Such stores must stay apart.
+    /// Whether it bootstraps a store without a silent node, as 0.8.0 does. Such stores must stay
+    /// apart.
     pub(super) is_impatient: bool,
     has_majority_since: Option<Moment>,
     /// The peers whose handshakes fail because of their cluster or store, with their numbers.
@@ -80,14 +81,14 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Reads a directory that a node may start from. A founder writes its first entry.
+    /// Reads a directory that a node may start from. A bootstrap member writes its first entry.
     pub(super) fn recover(
         id: NodeId,
         directory: &mut Directory,
-    ) -> Result<(Boot, Option<Founding>), Ended> {
+    ) -> Result<(Boot, Option<Bootstrap>), Ended> {
         let has_joined = directory.identity.is_some_and(|it| it.has_joined);
         if directory.entries.is_empty() && directory.checkpoint.is_none() && !has_joined {
-            let Boot { hard_state, entries, .. } = Boot::first(voters(&FOUNDERS));
+            let Boot { hard_state, entries, .. } = Boot::first(voters(&BOOTSTRAP_MEMBERS));
             directory.persist(&raft::Persist {
                 hard_state: Some(hard_state),
                 entries,
@@ -106,20 +107,20 @@ impl Node {
         .reconciled();
         reset.into_iter().try_for_each(|base| directory.reset(base))?;
         directory.write(|it| it.hard_state = boot.hard_state)?;
-        let Some(mut others) = founders(&boot).filter(|_| !has_joined) else {
+        let Some(mut others) = bootstrap_members(&boot).filter(|_| !has_joined) else {
             return Ok((boot, None));
         };
         others.remove(&id);
         let refused_by = directory.first_start.clone().unwrap_or_default();
-        let founding = Founding::new(&others, &refused_by);
+        let bootstrap = Bootstrap::new(&others, &refused_by);
         directory.write(|it| it.first_start = Some(refused_by))?;
-        Ok((boot, Some(founding)))
+        Ok((boot, Some(bootstrap)))
     }
 
     pub(super) fn new(
         id: NodeId,
         directory: Directory,
-        (boot, founding): (Boot, Option<Founding>),
+        (boot, bootstrap): (Boot, Option<Bootstrap>),
         (seed, snapshot_entries): (u64, u64),
         now: Moment,
     ) -> Self {
@@ -154,13 +155,13 @@ impl Node {
             id,
             replica: Replica::new(node, config, Arc::clone(&shared), host),
             writes: saved.map(|it| it.writes.clone()).unwrap_or_default(),
-            is_waiting: founding.is_some(),
+            is_waiting: bootstrap.is_some(),
             is_impatient: false,
             has_majority_since: None,
             directory,
             shared,
             state,
-            founding,
+            bootstrap,
             conflicts: BTreeMap::new(),
             disk_conflicts: BTreeMap::new(),
             needs_snapshot: Vec::new(),
@@ -207,7 +208,7 @@ impl Node {
 
     /// Whether the node has started without data, and has neither voted nor heard a leader.
     pub(super) fn is_empty(&self) -> bool {
-        self.founding.is_some() && self.shared.status().term == FIRST_TERM
+        self.bootstrap.is_some() && self.shared.status().term == FIRST_TERM
     }
 
     pub(super) fn judge<T>(&self, ask: impl FnOnce(Own<'_>) -> T) -> T {
@@ -240,7 +241,7 @@ impl Node {
 
     /// Lets time pass. A leader also gets the write with this number.
     pub(super) fn tick(&mut self, now: Moment, write: Option<u64>) -> Result<(), Ended> {
-        self.follow_founding(now)?;
+        self.follow_bootstrap(now)?;
         let write = write.filter(|_| self.shared.leads()).map(|number| {
             let key = Bytes::from(format!("w{number}"));
             let op = WriteOp::Put { key, value: "1".into(), lease: 0, return_previous: false };
@@ -256,16 +257,16 @@ impl Node {
         if store.is_known() { self.directory.record_store(store) } else { Ok(()) }
     }
 
-    fn follow_founding(&mut self, now: Moment) -> Result<(), Ended> {
-        let Some(decision) = self.founding.as_ref().map(Founding::decision) else { return Ok(()) };
+    fn follow_bootstrap(&mut self, now: Moment) -> Result<(), Ended> {
+        let Some(decision) = self.bootstrap.as_ref().map(Bootstrap::decision) else { return Ok(()) };
         let lacks_one =
-            matches!(&decision, FoundingDecision::Wait(Obstacle::Silent(it)) if it.len() == 1);
+            matches!(&decision, BootstrapDecision::Wait(Obstacle::Silent(it)) if it.len() == 1);
         self.has_majority_since = lacks_one.then(|| self.has_majority_since.unwrap_or(now));
-        let has_waited = self.has_majority_since.is_some_and(|at| now.since(at) >= FOUNDERS_WAIT);
-        if matches!(decision, FoundingDecision::End(_)) {
+        let has_waited = self.has_majority_since.is_some_and(|at| now.since(at) >= BOOTSTRAP_WAIT);
+        if matches!(decision, BootstrapDecision::End(_)) {
             return Err(Ended::Refused);
         }
-        let begins = decision == FoundingDecision::Begin || self.is_impatient && has_waited;
+        let begins = decision == BootstrapDecision::Begin || self.is_impatient && has_waited;
         if begins && self.is_waiting {
             self.is_waiting = false;
             self.directory.write(|it| it.first_start = None)?;

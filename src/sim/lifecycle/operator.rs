@@ -7,7 +7,7 @@ use quorate_protocol::wire::client::Admin;
 use super::directory::{Checkpoint, Directory};
 use super::launch::Flag;
 use super::node::{Input, Request};
-use super::{FOUNDERS, HOSTS, Site};
+use super::{BOOTSTRAP_MEMBERS, HOSTS, Site};
 
 /// How many rounds a healthy cluster may need to elect a leader, or to complete a change.
 pub(super) const TIMEOUT_ROUNDS: u64 = 750;
@@ -21,7 +21,7 @@ impl Site {
         // Each seed has only some kinds of step, so that long chains of those are likely.
         let mut steps: Vec<u64> = (3..STEPS).filter(|_| self.chance.percent(50)).collect();
         steps.extend([0, 1, 2]);
-        self.start_all(&FOUNDERS);
+        self.start_all(&BOOTSTRAP_MEMBERS);
         for _ in 0..self.chance.between(6, 20) {
             let longest = self.chance.pick(&[3, 80, 200, 200]);
             let rounds = self.chance.between(1, longest);
@@ -52,13 +52,13 @@ impl Site {
     fn take_step(&mut self, step: u64) {
         let host = self.chance.pick(&HOSTS);
         let some: Vec<NodeId> =
-            FOUNDERS.into_iter().filter(|id| *id != host && self.chance.percent(90)).collect();
+            BOOTSTRAP_MEMBERS.into_iter().filter(|id| *id != host && self.chance.percent(90)).collect();
         if self.backup.is_none() || self.chance.percent(5) {
             let running = self.nodes.values().find(|node| node.state.store().is_known());
             self.backup = running.map(|node| node.snapshot()).or(self.backup.take());
         }
         match step {
-            0..=2 => self.start_all(&FOUNDERS),
+            0..=2 => self.start_all(&BOOTSTRAP_MEMBERS),
             3 | 4 => self.start(host, Flag::None),
             5 => self.stop(host),
             6 => self.restart(host, Flag::None),
@@ -116,7 +116,7 @@ impl Site {
             let power_for = self.chance.percent(20).then(|| self.chance.below(25));
             let mut directory = Directory { power_for, ..Directory::default() };
             // An interrupted restore leaves what it has written.
-            drop(backup.map(|backup| self.restore(&mut directory, backup, &FOUNDERS)));
+            drop(backup.map(|backup| self.restore(&mut directory, backup, &BOOTSTRAP_MEMBERS)));
             self.stopped.insert(*host, directory);
         }
         self.start_all(hosts);
@@ -216,20 +216,21 @@ impl Site {
         self.await_service(&HOSTS)
     }
 
-    /// Stops all nodes, and restores one backup on the founders. The fourth host returns afterwards.
+    /// Stops all nodes, and restores one backup on the bootstrap members. The fourth host returns
+    /// afterwards.
     pub(super) fn restore_all(&mut self) -> Result<(), String> {
         HOSTS.into_iter().for_each(|id| self.stop(id));
         let backup = self.backup.take();
-        for id in FOUNDERS {
+        for id in BOOTSTRAP_MEMBERS {
             let mut directory = Directory::default();
-            drop(backup.as_ref().map(|backup| self.restore(&mut directory, backup, &FOUNDERS)));
+            drop(backup.as_ref().map(|backup| self.restore(&mut directory, backup, &BOOTSTRAP_MEMBERS)));
             self.stopped.insert(id, directory);
         }
-        self.start_all(&FOUNDERS);
-        self.await_service(&FOUNDERS)?;
+        self.start_all(&BOOTSTRAP_MEMBERS);
+        self.await_service(&BOOTSTRAP_MEMBERS)?;
         self.start_all(&HOSTS);
         self.pass(50);
-        self.await_service(&FOUNDERS)
+        self.await_service(&BOOTSTRAP_MEMBERS)
     }
 
     /// Waits until all these hosts have applied one write that is acknowledged from now on.

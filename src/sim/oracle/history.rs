@@ -50,8 +50,8 @@ impl Oracle {
     /// The correct answer to a read. If the read names no revision, the revision of the actual
     /// answer is used.
     #[must_use]
-    pub fn read_at(&self, op: &Op, told: &Success) -> Option<Success> {
-        let (revision, index) = told.place()?;
+    pub fn read_at(&self, op: &Op, reported: &Success) -> Option<Success> {
+        let (revision, index) = reported.place()?;
         let then = |asked| if asked == 0 { revision } else { asked };
         let read = match op {
             Op::Get(get) => {
@@ -69,9 +69,9 @@ impl Oracle {
             Op::Queues(asked) => {
                 let mut queues = counts(&self.data_at(revision), asked);
                 // These times are approximate.
-                if let Success::Queues { queues: told, .. } = told {
-                    for (queue, told) in queues.iter_mut().zip(told).filter(|it| it.0.ready > 0) {
-                        queue.ready_since_ms = told.ready_since_ms;
+                if let Success::Queues { queues: reported, .. } = reported {
+                    for (queue, reported) in queues.iter_mut().zip(reported).filter(|it| it.0.ready > 0) {
+                        queue.ready_since_ms = reported.ready_since_ms;
                     }
                 }
                 Success::Queues { revision, index, queues, more: false }

@@ -2,7 +2,7 @@
 //! cluster's clock after its last renewal. When it ends, its keys are deleted in one revision.
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{ErrorCode, KeyValue, Lease as Told, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, KeyValue, Lease as Reported, OpResult, Success};
 
 use super::{Oracle, refused};
 
@@ -26,7 +26,7 @@ impl Oracle {
         let owner = if self.stores_prefixes { self.caller } else { 0 };
         let granted_at = self.executions.len() as u64 + 1;
         self.leases.insert(lease, Lease { ttl_ms, owner, granted_at, ..Lease::default() });
-        Ok(Success::Lease(Told { lease, ttl_ms, ..Told::default() }))
+        Ok(Success::Lease(Reported { lease, ttl_ms, ..Reported::default() }))
     }
 
     pub(super) fn revoke(&mut self, lease: u64, index: u64) -> OpResult {
@@ -39,7 +39,7 @@ impl Oracle {
         let Some(found) = self.leases.get_mut(&lease) else { return refused(ErrorCode::NotFound) };
         found.ends_when_empty = true;
         self.emptied.push(lease);
-        Ok(Success::Lease(Told { lease, ttl_ms: found.ttl_ms, ..Told::default() }))
+        Ok(Success::Lease(Reported { lease, ttl_ms: found.ttl_ms, ..Reported::default() }))
     }
 
     /// Notes that this entry was overwritten or deleted.

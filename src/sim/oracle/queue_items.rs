@@ -1,4 +1,4 @@
-//! Reads the items of queues from their keys, as `docs/design/queues.md` describes those. It scans
+//! Reads the items of queues from their keys, as `src/state/README.md` describes those. It scans
 //! the keys each time, and shares no code with the nodes.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub(crate) struct Item {
     pub(crate) queue: String,
     pub(crate) value: Bytes,
     /// What a reply says about it, apart from the value.
-    pub(crate) told: QueueItem,
+    pub(crate) reported: QueueItem,
     /// The key that has the value.
     pub(super) key: Bytes,
     /// How many claims in a row have simply ended.
@@ -35,12 +35,12 @@ pub(crate) struct Item {
 
 impl Item {
     /// An item that was just put, for a check that needs no key.
-    pub(crate) fn new(queue: &str, value: &Bytes, told: &QueueItem) -> Self {
+    pub(crate) fn new(queue: &str, value: &Bytes, reported: &QueueItem) -> Self {
         let key = Bytes::new();
         Self {
             queue: queue.to_owned(),
             value: value.clone(),
-            told: told.clone(),
+            reported: reported.clone(),
             key,
             lost_claims: 0,
         }
@@ -65,9 +65,9 @@ pub(super) struct Death {
 /// The room that is set aside for failures, less what notes and origins have taken of it.
 pub(super) fn unused_room(keys: &Keys) -> u64 {
     let (mut all, mut taken) = (0, 0);
-    for Item { queue, told, .. } in items(keys) {
+    for Item { queue, reported, .. } in items(keys) {
         let room = 688 + 2 * queue.len();
-        let parts = ["/note", "/origin"].map(|part| keys.get(&key_of(&queue, told.number, part)));
+        let parts = ["/note", "/origin"].map(|part| keys.get(&key_of(&queue, reported.number, part)));
         let sizes = parts.into_iter().flatten().map(|it| it.key.len() + it.value.len() + KEY_BYTES);
         all += room;
         taken += sizes.map(|size| size.min(room)).sum::<usize>();
@@ -105,7 +105,7 @@ fn item(keys: &Keys, entry: &KeyValue) -> Option<Item> {
     let error = note.error.or_else(|| death.as_ref()?.error.clone());
     let claims = entry.version - 1;
     let lost_claims = claims.saturating_sub(claim.is_some().into());
-    let told = QueueItem {
+    let reported = QueueItem {
         number,
         state,
         attempts: note.attempts + claims,
@@ -117,7 +117,7 @@ fn item(keys: &Keys, entry: &KeyValue) -> Option<Item> {
         value: None,
     };
     let KeyValue { key, value, .. } = entry.clone();
-    Some(Item { queue: queue.to_owned(), value, told, key, lost_claims })
+    Some(Item { queue: queue.to_owned(), value, reported, key, lost_claims })
 }
 
 fn json<T: DeserializeOwned>(entry: Option<&KeyValue>) -> Option<T> {
@@ -139,7 +139,7 @@ pub(super) fn counts(keys: &Keys, asked: &Queues) -> Vec<QueueCounts> {
     names.dedup();
     let row = |name: &String| {
         let count = |counts: &dyn Fn(&QueueItem) -> bool| {
-            all.iter().filter(|item| item.queue == *name && counts(&item.told)).count() as u64
+            all.iter().filter(|item| item.queue == *name && counts(&item.reported)).count() as u64
         };
         QueueCounts {
             name: name.clone(),
@@ -157,11 +157,11 @@ pub(super) fn counts(keys: &Keys, asked: &Queues) -> Vec<QueueCounts> {
 pub(super) fn page(keys: &Keys, asked: &QueueItems) -> (Vec<QueueItem>, bool) {
     let is_asked = |item: &Item| {
         item.queue == asked.queue
-            && item.told.number > asked.after
-            && asked.state.is_none_or(|state| state == item.told.state)
+            && item.reported.number > asked.after
+            && asked.state.is_none_or(|state| state == item.reported.state)
     };
-    let told = |item: Item| QueueItem { value: asked.values.then_some(item.value), ..item.told };
-    let mut found: Vec<QueueItem> = items(keys).into_iter().filter(is_asked).map(told).collect();
+    let reported = |item: Item| QueueItem { value: asked.values.then_some(item.value), ..item.reported };
+    let mut found: Vec<QueueItem> = items(keys).into_iter().filter(is_asked).map(reported).collect();
     let limit = usize::try_from(asked.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     let more = found.len() > limit;
     found.truncate(limit);

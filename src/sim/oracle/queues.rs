@@ -16,7 +16,7 @@ struct Writes<'a> {
     /// The time from which delays count.
     unix_ms: u64,
     has_written: bool,
-    /// How many items have moved to a dead queue.
+    /// How many items have moved to a dead-letter queue.
     dead: u64,
 }
 
@@ -42,8 +42,8 @@ impl Oracle {
                 writes.find(&queue, number).map(|item| writes.retry(item, to.as_deref()))
             }
             QueueAction::Remove { number, force } => writes.find(&queue, number).map(|item| {
-                let stays = item.told.state == ItemState::Taken && !force;
-                if stays { item.told } else { writes.remove(&item) }
+                let stays = item.reported.state == ItemState::Taken && !force;
+                if stays { item.reported } else { writes.remove(&item) }
             }),
         };
         let dead = writes.dead;
@@ -55,9 +55,9 @@ impl Oracle {
     pub(super) fn make_due(&mut self, unix_ms: u64) -> OpResult {
         let all = items(&self.data);
         let mut writes = Writes { oracle: self, unix_ms, has_written: false, dead: 0 };
-        for item in all.into_iter().filter(|item| (1..=unix_ms).contains(&item.told.due_ms)) {
+        for item in all.into_iter().filter(|item| (1..=unix_ms).contains(&item.reported.due_ms)) {
             writes.delete(&item.key);
-            writes.store(&item.queue, item.told.number, item.value, 0);
+            writes.store(&item.queue, item.reported.number, item.value, 0);
         }
         writes.finish();
         Ok(Success::Empty)
@@ -65,7 +65,7 @@ impl Oracle {
 
     /// The items of a queue that are in this state, the lowest first.
     pub(crate) fn items_in(&self, queue: &str, state: ItemState) -> Vec<Item> {
-        let is_asked = |item: &Item| item.queue == queue && item.told.state == state;
+        let is_asked = |item: &Item| item.queue == queue && item.reported.state == state;
         items(&self.data).into_iter().filter(is_asked).collect()
     }
 }
@@ -85,14 +85,14 @@ impl Writes<'_> {
     }
 
     fn claim(&mut self, item: Item, ttl_ms: u64) -> QueueItem {
-        let claim = key_of(&item.queue, item.told.number, "/taker");
+        let claim = key_of(&item.queue, item.reported.number, "/taker");
         let lease = self.oracle.grant_own(&claim, ttl_ms);
         let fence = self.put(claim, Bytes::new(), lease);
         self.oracle.extended.push(item.key.clone());
         self.put(item.key, item.value.clone(), 0);
-        let attempts = item.told.attempts + 1;
+        let attempts = item.reported.attempts + 1;
         let value = Some(item.value);
-        QueueItem { state: ItemState::Taken, attempts, fence, lease, value, ..item.told }
+        QueueItem { state: ItemState::Taken, attempts, fence, lease, value, ..item.reported }
     }
 
     fn give_back(
@@ -104,16 +104,16 @@ impl Writes<'_> {
     ) -> QueueItem {
         // The workload's errors are ASCII.
         let error = error.map(|error| error.chars().take(512).collect());
-        item.told.error = error.or(item.told.error);
+        item.reported.error = error.or(item.reported.error);
         if !untried {
             return self.fail(item, retries);
         }
-        item.told.attempts -= 1;
+        item.reported.attempts -= 1;
         self.put_back(item, retries.delay_ms.unwrap_or(0))
     }
 
     fn fail(&mut self, item: Item, retries: &Retries) -> QueueItem {
-        let QueueItem { number, attempts, .. } = item.told;
+        let QueueItem { number, attempts, .. } = item.reported;
         if !is_exhausted(&item, retries) {
             let growing = (1..attempts).fold(1_000, |delay_ms, _| (delay_ms * 2).min(600_000));
             return self.put_back(item, retries.delay_ms.unwrap_or(growing));
@@ -122,23 +122,23 @@ impl Writes<'_> {
         let dead = retries.dead.clone().unwrap_or_else(|| format!("{}/dead", item.queue));
         let moved = self.move_to(&item, &dead);
         let origin = Origin { queue: item.queue, number, attempts };
-        let error = item.told.error;
+        let error = item.reported.error;
         let death = Death { origin: origin.clone(), error: error.clone() };
         self.put_json(key_of(&dead, moved.number, "/origin"), &death);
         QueueItem { state: ItemState::Dead, error, origin: Some(origin), ..moved }
     }
 
     fn retry(&mut self, item: Item, to: Option<&str>) -> QueueItem {
-        match (item.told.state, to) {
-            (ItemState::Taken, _) | (ItemState::Ready, None) => item.told,
+        match (item.reported.state, to) {
+            (ItemState::Taken, _) | (ItemState::Ready, None) => item.reported,
             (_, Some(to)) => self.move_to(&item, to),
             (_, None) => self.put_back(item, 0),
         }
     }
 
     fn put_back(&mut self, item: Item, delay_ms: u64) -> QueueItem {
-        let Item { queue, value, key, told, .. } = item;
-        let QueueItem { number, attempts, error, origin, .. } = told;
+        let Item { queue, value, key, reported, .. } = item;
+        let QueueItem { number, attempts, error, origin, .. } = reported;
         self.delete(&key);
         self.delete(&key_of(&queue, number, "/taker"));
         let placed = self.store(&queue, number, value, delay_ms);
@@ -153,7 +153,7 @@ impl Writes<'_> {
     }
 
     fn remove(&mut self, item: &Item) -> QueueItem {
-        let QueueItem { number, attempts, .. } = item.told;
+        let QueueItem { number, attempts, .. } = item.reported;
         self.delete(&item.key);
         for part in ["/taker", "/note", "/origin"] {
             self.delete(&key_of(&item.queue, number, part));
@@ -176,7 +176,7 @@ impl Writes<'_> {
         let counter = Bytes::from(format!("{PREFIX}{queue}"));
         let counted = self.oracle.data.get(&counter).and_then(|entry| number(&entry.value));
         let stored = items(&self.oracle.data).into_iter().filter(|item| item.queue == queue);
-        let used = stored.map(|item| item.told.number).chain(counted.map(i64::unsigned_abs));
+        let used = stored.map(|item| item.reported.number).chain(counted.map(i64::unsigned_abs));
         let next = used.max().unwrap_or(0) + 1;
         self.put(counter, next.to_string().into(), 0);
         next
@@ -185,12 +185,12 @@ impl Writes<'_> {
     fn find(&self, queue: &str, number: u64) -> Option<Item> {
         items(&self.oracle.data)
             .into_iter()
-            .find(|it| it.queue == queue && it.told.number == number)
+            .find(|it| it.queue == queue && it.reported.number == number)
     }
 
     fn claimed(&self, queue: &str, number: u64, fence: u64) -> Option<Item> {
         let found = self.find(queue, number);
-        found.filter(|item| item.told.state == ItemState::Taken && item.told.fence == fence)
+        found.filter(|item| item.reported.state == ItemState::Taken && item.reported.fence == fence)
     }
 
     /// An item that has nothing to note has no such key.
@@ -229,7 +229,7 @@ impl Writes<'_> {
 }
 
 fn is_exhausted(item: &Item, retries: &Retries) -> bool {
-    retries.max_attempts.is_some_and(|most| item.told.attempts >= most)
+    retries.max_attempts.is_some_and(|most| item.reported.attempts >= most)
 }
 
 fn lost_claim() -> OpResult {

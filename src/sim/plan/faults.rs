@@ -162,7 +162,8 @@ pub enum Fault {
         /// How long the fault lasts.
         ms: u64,
     },
-    /// A node's log is damaged, mostly while it is down. The node must mend that, or else stay down.
+    /// A node's log is damaged, mostly while it is down. The node must repair that, or else stay
+    /// down.
     Rot {
         /// The affected node.
         node: Target,

@@ -81,7 +81,7 @@ pub struct Plan {
     /// A node that executes an entry wrongly.
     #[serde(default)]
     pub wrong: Option<WrongState>,
-    /// When the clients leave. They come back only after the cluster has mended itself.
+    /// When the clients leave. They come back only after the cluster has repaired itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quiet_from_ms: Option<u64>,
     /// What the world does to drive the seed's features hard.

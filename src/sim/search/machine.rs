@@ -128,7 +128,7 @@ pub(super) struct Machine {
     /// The node's log, including pending writes.
     pub(super) log: Vec<Entry>,
     /// The commit index that was last sent in a heartbeat.
-    pub(super) told: Index,
+    pub(super) reported: Index,
     pub(super) role: RoleKind,
     pub(super) term: Term,
     pub(super) commit: Index,
@@ -152,7 +152,7 @@ impl Machine {
             log: disk.entries.clone(),
             disk,
             writes: VecDeque::new(),
-            told: Index(0),
+            reported: Index(0),
             role: RoleKind::Follower,
             term: Term(0),
             commit: Index(0),
@@ -281,7 +281,7 @@ impl Machine {
         self.writes.clear();
         self.log = self.disk.entries.clone();
         self.node = boot(self.id, &self.disk, self.now);
-        self.told = Index(0);
+        self.reported = Index(0);
     }
 
     fn elapse(&mut self, outcome: &mut Outcome) {
@@ -317,7 +317,7 @@ impl Machine {
 
     fn beat(&mut self, outcome: &mut Outcome) {
         self.now = self.now + HEARTBEAT;
-        self.told = self.commit;
+        self.reported = self.commit;
         self.drain(outcome);
     }
 
@@ -326,7 +326,7 @@ impl Machine {
     fn settle(&mut self) {
         let Status { role, term, commit, applied, leader, .. } = self.node.status();
         if role != RoleKind::Leader {
-            self.told = Index(0);
+            self.reported = Index(0);
         }
         self.follows = role == RoleKind::Follower && leader.is_some();
         if self.follows {
@@ -342,7 +342,7 @@ impl Machine {
         self.print = print_of(|into| {
             self.node.fingerprint(self.now, into);
             self.disk.hash(into);
-            self.told.hash(into);
+            self.reported.hash(into);
             for Persist { hard_state, reset, truncate_from, entries, then, seq: _ } in &self.writes
             {
                 (reset, hard_state, truncate_from, entries, then).hash(into);

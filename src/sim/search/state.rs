@@ -140,7 +140,7 @@ impl State {
             if !bounds.change.is_empty() && self.used.changes == 0 {
                 choices.push(Choice::Change(place));
             }
-            if bounds.heartbeats && machine.commit > machine.told {
+            if bounds.heartbeats && machine.commit > machine.reported {
                 choices.push(Choice::Beat(place));
             }
         }

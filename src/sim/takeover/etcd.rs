@@ -36,7 +36,7 @@ struct Entry {
 #[derive(Clone)]
 pub(super) struct Files {
     cluster: u64,
-    /// Numbers the founding or the restore that the log goes back to. etcd records no such thing.
+    /// Numbers the bootstrap or the restore that the log goes back to. etcd records no such thing.
     pub(super) origin: u64,
     log: Vec<Entry>,
     commit: usize,
@@ -44,7 +44,8 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// What a founding or a restore writes. As in etcd, the same token and members give the same id.
+    /// What a bootstrap or a restore writes. As in etcd, the same token and members give the same
+    /// id.
     pub(super) fn new(origin: u64, token: u64, voters: Set, data: Data) -> Self {
         let first = Entry { term: 1, change: Change::Members, data, voters, learners: 0 };
         let cluster = ((token << 8) | u64::from(voters)) << 11;
@@ -127,7 +128,7 @@ pub(super) struct Etcd {
 }
 
 impl Etcd {
-    pub(super) fn founded(voters: Set) -> Self {
+    pub(super) fn bootstrapped(voters: Set) -> Self {
         let files = std::array::from_fn(|it| has(voters, it).then(|| Files::new(0, 0, voters, 0)));
         Self { files, voters, term: 1, ..Self::default() }
     }

@@ -104,14 +104,15 @@ fn a_hunt_begins_with_the_recorded_seed_and_tries_only_simulations_with_the_clai
     }
 }
 
-/// In this life, the other hosts found a new store while a learner's connections to them are open.
+/// In this life, the other hosts bootstrap a new store while a learner's connections to them are
+/// open.
 #[test]
 fn a_node_that_sends_no_messages_reports_another_store() {
     let broken = lifecycle::run(6_400_412_008, &mut Coverage::default());
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
-/// In this life, a node takes the old store's number while the first leader of a new one feeds it.
+/// In this life, a node takes the old store id while the first leader of a new one feeds it.
 #[test]
 fn a_leader_without_a_number_gives_no_node_a_store() {
     let broken = lifecycle::run(9_601_070_222, &mut Coverage::default());

@@ -1,4 +1,4 @@
-//! Seeds draw every kind of fault and operation, and plans and campaigns can be recorded.
+//! Seeds draw every kind of fault and operation, and plans and batches of runs can be recorded.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{
 };
 use quorate_sim::call_generator::CallGenerator;
 use quorate_sim::coverage::limits_in_recovery::MEETINGS;
-use quorate_sim::ledger::{Campaign, Ledger};
+use quorate_sim::ledger::{SeedBatch, Ledger};
 use quorate_sim::plan::{Fault, Plan, Timed, Wish};
 use quorate_sim::{bank, world};
 
@@ -122,11 +122,11 @@ fn every_operation_on_keys_is_called() {
 }
 
 #[test]
-fn old_campaigns_become_one_sum_and_those_of_the_newest_commit_stay() {
+fn old_batches_become_one_sum_and_those_of_the_newest_commit_stay() {
     let mut ledger = Ledger::default();
     for commit in "a b c d e f g g g g g".split(' ').map(str::to_owned) {
         let faults = [("crash".to_owned(), 2)].into();
-        ledger.add_campaign(Campaign { commit, violations: 1, faults, ..Campaign::default() });
+        ledger.add_batch(SeedBatch { commit, violations: 1, faults, ..SeedBatch::default() });
     }
     let commits: Vec<&str> = ledger.campaigns.iter().map(|it| &*it.commit).collect();
     assert_eq!(commits, ["all up to c", "d", "e", "f", "g", "g", "g", "g", "g"]);

@@ -122,7 +122,7 @@ fn nothing_is_found_without_reductions() {
 }
 
 #[test]
-fn a_bound_that_cuts_the_search_short_is_told() {
+fn a_bound_that_cuts_the_search_short_is_reported() {
     let explored = explore(&Start::fresh(3), &Bounds { max_states: 10, ..BOUNDS });
     assert!(!explored.complete);
     assert!(explored.violation.is_none());

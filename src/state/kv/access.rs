@@ -150,7 +150,7 @@ impl Access {
 
     /// Returns the mode and the tokens without their hashes: the reply to `tokens`.
     #[must_use]
-    pub fn told(&self) -> Tokens {
+    pub fn listing(&self) -> Tokens {
         let tokens = self.tokens.values().map(|known| known.token.clone()).collect();
         Tokens { mode: self.mode(), tokens }
     }

@@ -215,7 +215,7 @@ impl ClockProposer {
     /// its history size. `is_lacking` means that the local state lacks one of them. Call this at
     /// every tick and before any other proposal, so that these commands precede all client commands
     /// in a new store's log.
-    pub fn founds_store(&mut self, now: Moment, leading: bool, is_lacking: bool) -> bool {
+    pub fn bootstraps_store(&mut self, now: Moment, leading: bool, is_lacking: bool) -> bool {
         if !leading {
             self.named = None;
         }
@@ -228,7 +228,7 @@ impl ClockProposer {
 
     /// Records that the initializing commands were refused, for example under overload. They will
     /// be proposed again at once.
-    pub fn founding_refused(&mut self) {
+    pub fn bootstrap_refused(&mut self) {
         self.named = None;
     }
 

@@ -109,7 +109,7 @@ pub(super) fn lease_owner(lease: LeaseId, token: Option<TokenId>) -> u64 {
     token.map_or(0, |token| row([kind::LEASE_OWNER, lease.get(), token.get()]))
 }
 
-/// The hash of a store's number. Stored hashes need it to be 0 for a store without a number,
+/// The hash of a store id. Stored hashes need it to be 0 for a store without an id,
 /// unless the state awaits its revision.
 pub(super) fn store(number: StoreId, awaits_revision: bool) -> u64 {
     if number.is_known() || awaits_revision { row([kind::STORE, number.0]) } else { 0 }

@@ -2,10 +2,10 @@
 
 use quorate_protocol::types::StoreId;
 
-/// A store gets its number from the first [`Command::NameStore`](super::Command::NameStore).
+/// A store gets its id from the first [`Command::NameStore`](super::Command::NameStore).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Identity {
-    /// The store has no number yet.
+    /// The store has no id yet.
     Unnamed,
     /// The store was restored. It has no number yet, and still has the backup's revision.
     AwaitsRevision,

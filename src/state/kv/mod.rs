@@ -25,7 +25,7 @@
 //! | `totals.rs` | the hash and size of the whole state |
 //! | `verifier.rs`, `scrub.rs` | check a state against its hashes: before it leaves memory; a little at a time |
 //! | `bit_flip.rs` | damages a state, to test those checks |
-//! | `applied.rs`, `identity.rs` | the last entry applied and its membership; the store's number |
+//! | `applied.rs`, `identity.rs` | the last entry applied and its membership; the store id |
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
 //! | `data/` | keys and leases, with their hashes and sizes |
 //! | `queues/` | the index of the work queues; an item's keys |

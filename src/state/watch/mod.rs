@@ -226,7 +226,7 @@ pub struct Watches {
     due: BTreeSet<(Moment, WatchId)>,
     /// The connections that wait for a progress report on all their watches.
     demands: BTreeMap<u64, Demand>,
-    /// The number of the store, once it has one.
+    /// The store's id, once it has one.
     store: StoreId,
 }
 

@@ -8,7 +8,7 @@ use super::{Notice, Notices, WatchId, Watches};
 use crate::kv::StateMachine;
 
 /// Turns the refusal of a watch at a limit into that of a wait. Clients resend after `overloaded`,
-/// and a lock's holder would then wait in silence, with its whole line behind it.
+/// and a lock's holder would then wait in silence, with its whole wait queue behind it.
 #[must_use]
 pub fn refused_wait(limit: Failure) -> Failure {
     let Failure { message, .. } = limit;

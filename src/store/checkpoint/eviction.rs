@@ -69,8 +69,8 @@ impl Evictor {
 /// Waits until the pages that this thread has evicted or replaced are freed.
 ///
 /// sled frees them in order, during later work, and not while any thread is still in an earlier
-/// operation (`collect` in `crossbeam-epoch-0.9.21:src/internal.rs`). If a thread of sled waits
-/// for a processor, a checkpoint that went on would pile up as much garbage as it has data.
+/// operation (`collect` in `crossbeam-epoch-0.9.21:src/internal.rs`). If a thread of sled waits for
+/// a CPU, a checkpoint that went on would pile up as much garbage as it has data.
 pub(super) fn free_garbage() {
     let marker = Arc::new(());
     let pending = Arc::downgrade(&marker);

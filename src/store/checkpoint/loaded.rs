@@ -13,7 +13,7 @@ use super::{CheckpointError, SledCheckpoints, damaged, full, has_places, opening
 use crate::scratch_copy::{ScratchCopy, WithoutRoom};
 use crate::sled_db::{catching, io_error};
 use crate::sled_files;
-use crate::sled_mend::{Extent, mend};
+use crate::sled_repair::{Extent, repair};
 use crate::values::ValueFiles;
 use crate::values::loading::load;
 
@@ -55,7 +55,7 @@ impl Loaded {
         };
         let is_clean = link.is_some();
         let mut scratch = link.map_or_else(|| ScratchCopy::of(data_dir, path, without_room), Ok)?;
-        let has_flipped_bit = !is_clean && mend_in(&scratch.path, Extent::Bits)?;
+        let has_flipped_bit = !is_clean && repair_in(&scratch.path, Extent::Bits)?;
         let (loaded, mut database) = opening(path, || {
             let mut database = Database::open(&scratch.path, cache_bytes)?;
             Ok((empty.filled_from(&mut database)?, database))
@@ -79,7 +79,7 @@ impl Loaded {
         }
         let values: Arc<dyn ValueStore> = Arc::new(ValueFiles::open(path)?);
         let scratch = ScratchCopy::of(path.parent().unwrap_or(path), path, WithoutRoom::Fail)?;
-        mend_in(&scratch.path, Extent::All)?;
+        repair_in(&scratch.path, Extent::All)?;
         let (state, mut flaws) = opening(path, || {
             let mut database = Database::open(&scratch.path, cache_bytes)?;
             // This needs less memory than salvaging.
@@ -167,7 +167,7 @@ impl Loaded {
             );
         }
         if self.has_flipped_bit && self.opened.is_none() {
-            mend_in(&path, Extent::Bits)?;
+            repair_in(&path, Extent::Bits)?;
         }
         opening(&path, || {
             let database = match self.opened.take() {
@@ -229,10 +229,10 @@ fn correct_values(state: &StateMachine) -> Vec<Flaw> {
     damaged.into_iter().filter(|key| !lost.contains(key)).map(Flaw::Corrected).collect()
 }
 
-/// Mends the database in a folder. Returns whether that has changed it.
-fn mend_in(folder: &Path, extent: Extent) -> Result<bool, StoreError> {
+/// Repairs the database in a folder. Returns whether that has changed it.
+fn repair_in(folder: &Path, extent: Extent) -> Result<bool, StoreError> {
     let db = folder.join("db");
-    mend(&db, extent).map_err(|error| io_error("write", &db, &error))
+    repair(&db, extent).map_err(|error| io_error("write", &db, &error))
 }
 
 /// A link to nowhere is a volume that is not mounted, and not a new directory.

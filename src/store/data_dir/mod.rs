@@ -74,9 +74,9 @@ struct Identity {
     /// Whether the node joined an existing cluster.
     #[serde(default)]
     joined: bool,
-    /// See [`DataDir::founded`]; in seconds of Unix time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    founded: Option<u64>,
+    /// See [`DataDir::bootstrapped_at`]; in seconds of Unix time.
+    #[serde(rename = "founded", default, skip_serializing_if = "Option::is_none")]
+    bootstrapped_at: Option<u64>,
     /// See [`DataDir::restored_history`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored_history: Option<u64>,
@@ -98,8 +98,8 @@ impl DataDir {
         // The caller has decided before it had the lock.
         check(survey(path)?, wanted)?;
         restoring::settle(path).map_err(|error| failed("write", path, error))?;
-        let founded = UNIX_EPOCH.elapsed().ok().filter(|_| !wanted.joins).map(|it| it.as_secs());
-        Self::of(path, wanted, founded, lock).inspect(|_| super::permissions::protect_all(path))
+        let bootstrapped_at = UNIX_EPOCH.elapsed().ok().filter(|_| !wanted.joins).map(|it| it.as_secs());
+        Self::of(path, wanted, bootstrapped_at, lock).inspect(|_| super::permissions::protect_all(path))
     }
 
     /// Opens one of the directories of a restore as a new data directory.
@@ -118,12 +118,12 @@ impl DataDir {
     fn of(
         path: &Path,
         wanted: &Wanted,
-        founded: Option<u64>,
+        bootstrapped_at: Option<u64>,
         lock: Arc<Lock>,
     ) -> Result<Self, DataDirError> {
         let identity = match read(&path.join("identity.toml"))? {
             Some(text) => parse(path, "identity.toml", &text)?,
-            None => first_identity(path, wanted, founded)?,
+            None => first_identity(path, wanted, bootstrapped_at)?,
         };
         Ok(Self { path: path.to_owned(), identity, peers: read_peers(path)?, _lock: lock })
     }
@@ -229,17 +229,17 @@ impl DataDir {
         std::fs::remove_file(self.path.join("identity.toml"))
     }
 
-    /// Whether the node joined an existing cluster instead of founding one.
+    /// Whether the node joined an existing cluster instead of bootstrapping one.
     #[must_use]
     pub fn joined(&self) -> bool {
         self.identity.joined
     }
 
-    /// When the node began to found a cluster in this directory. `None` if it has joined or was
+    /// When the node began to bootstrap a cluster in this directory. `None` if it has joined or was
     /// restored, or if the stored identity lacks this field.
     #[must_use]
-    pub fn founded(&self) -> Option<SystemTime> {
-        UNIX_EPOCH.checked_add(Duration::from_secs(self.identity.founded?))
+    pub fn bootstrapped_at(&self) -> Option<SystemTime> {
+        UNIX_EPOCH.checked_add(Duration::from_secs(self.identity.bootstrapped_at?))
     }
 
     /// The members' [common level](quorate_core::feature_levels::Levels::common). If it cannot be
@@ -314,7 +314,7 @@ impl DataDir {
             incarnation: owner.incarnation,
             initialized: true,
             joined: false,
-            founded: None,
+            bootstrapped_at: None,
             restored_history: None,
             former_cluster: None,
             store: None,
@@ -378,7 +378,7 @@ impl DataDir {
 fn first_identity(
     path: &Path,
     wanted: &Wanted,
-    founded: Option<u64>,
+    bootstrapped_at: Option<u64>,
 ) -> Result<Identity, DataDirError> {
     let mut random = [0; 8];
     getrandom::fill(&mut random).map_err(|error| {
@@ -392,7 +392,7 @@ fn first_identity(
         incarnation: u64::from_le_bytes(random) & MOST,
         initialized: false,
         joined: wanted.joins,
-        founded,
+        bootstrapped_at,
         restored_history: None,
         former_cluster: None,
         store: None,

@@ -1,4 +1,4 @@
-//! What a node compares its peers with: the store's number, and in `peers.toml` the incarnation that
+//! What a node compares its peers with: the store id, and in `peers.toml` the incarnation that
 //! each other member had at first contact.
 
 use std::collections::BTreeMap;
@@ -15,14 +15,14 @@ use super::{DataDir, DataDirError};
 const CHECKSUM: &str = "# checksum ";
 
 impl DataDir {
-    /// The store's number, if it is recorded. Stored data needs this to be optional: an identity may
+    /// The store id, if it is recorded. Stored data needs this to be optional: an identity may
     /// lack the number although the state has one.
     #[must_use]
     pub fn store(&self) -> StoreId {
         self.identity.store.map_or(StoreId::UNKNOWN, StoreId)
     }
 
-    /// Durably records the store's number.
+    /// Durably records the store id.
     ///
     /// # Errors
     /// Any I/O error.

@@ -51,18 +51,18 @@ fn a_directory_remembers_its_identity_and_its_peers() {
 }
 
 #[test]
-fn the_founding_time_is_recorded_and_belongs_to_no_folder() {
+fn the_bootstrap_time_is_recorded_and_belongs_to_no_folder() {
     let [dir, copy, joined] = [(); 3].map(|()| TempDir::new().unwrap());
     let before = SystemTime::now() - Duration::from_secs(1);
-    let founded = DataDir::open(dir.path(), &wanted(1, "demo")).unwrap().founded().unwrap();
-    assert!((before..=SystemTime::now()).contains(&founded));
+    let bootstrapped_at = DataDir::open(dir.path(), &wanted(1, "demo")).unwrap().bootstrapped_at().unwrap();
+    assert!((before..=SystemTime::now()).contains(&bootstrapped_at));
     let text = std::fs::read_to_string(dir.path().join("identity.toml")).unwrap();
     let line = text.lines().find(|line| line.starts_with("founded")).unwrap();
     std::fs::write(copy.path().join("identity.toml"), text.replace(line, "founded = 7")).unwrap();
-    let founded = DataDir::open(copy.path(), &wanted(1, "demo")).unwrap().founded();
-    assert_eq!(founded, Some(UNIX_EPOCH + Duration::from_secs(7)));
+    let bootstrapped_at = DataDir::open(copy.path(), &wanted(1, "demo")).unwrap().bootstrapped_at();
+    assert_eq!(bootstrapped_at, Some(UNIX_EPOCH + Duration::from_secs(7)));
     let joins = Wanted { joins: true, ..wanted(1, "demo") };
-    assert_eq!(DataDir::open(joined.path(), &joins).unwrap().founded(), None);
+    assert_eq!(DataDir::open(joined.path(), &joins).unwrap().bootstrapped_at(), None);
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(super) struct Bootstrap {
     pub(super) id: NodeId,
     /// The peer address that the node had at its last start.
     pub(super) address: Option<String>,
-    /// `cluster.peers`: the other nodes that found a cluster with this one.
+    /// `cluster.peers`: the other nodes that bootstrap a cluster with this one.
     pub(super) peers: Vec<String>,
     /// The id and the client addresses of the cluster that a new node joins.
     pub(super) joins: Option<ClusterId>,
@@ -100,9 +100,9 @@ impl Bootstrap {
         bootstrap
     }
 
-    /// The bootstrap of a founding node. Ids follow the order of the names, so all founders agree on
+    /// The bootstrap of a new cluster. Ids follow the order of the names, so all members agree on
     /// them.
-    pub(super) fn founding(
+    pub(super) fn new_cluster(
         flag_set: &FlagSet,
         name: &str,
         listed: &BTreeMap<String, Url>,
@@ -207,13 +207,13 @@ impl List {
         let named = self.members.iter().find(|it| it.peer.eq_ignore_ascii_case(&own.address()));
         let member = named.or_else(|| self.members.iter().find(|it| own.leads_to(&it.peer)))?;
         if member.role == "voter" {
-            let founder = self.late_founder(member, listed).filter(|_| !is_announced(member));
+            let bootstrap_member = self.late_bootstrap_member(member, listed).filter(|_| !is_announced(member));
             let text = format!(
                 "the member at {} has run before or was restored, but this data directory is empty, so \
                  its votes are lost: run `etcdctl member remove` and `etcdctl member add`, and start again",
                 own.address()
             );
-            return Some(founder.ok_or(Error::new(Cause::WrongDataDir, text)));
+            return Some(bootstrap_member.ok_or(Error::new(Cause::WrongDataDir, text)));
         }
         let others = self.members.iter().filter(|it| it.id != member.id);
         let join = others.map(|it| it.client.clone()).collect();
@@ -224,13 +224,14 @@ impl List {
         }))
     }
 
-    /// The bootstrap of a founder that starts after the others. A leader ignores a voter with an empty
-    /// log, so it needs the founders' first entry. The cluster's id shows which list that had.
-    fn late_founder(&self, own: &MemberInfo, listed: &BTreeMap<String, Url>) -> Option<Bootstrap> {
-        let founder = |id, peer: &str| Member::voter(id, peer, peer);
+    /// For a bootstrap member that starts after the others. A leader ignores a voter
+    /// with an empty log, so it needs the bootstrap members' first entry. The cluster's id shows
+    /// which list that had.
+    fn late_bootstrap_member(&self, own: &MemberInfo, listed: &BTreeMap<String, Url>) -> Option<Bootstrap> {
+        let bootstrap_member = |id, peer: &str| Member::voter(id, peer, peer);
         let of_flags =
-            listed.values().zip(1..).map(|(url, id)| founder(NodeId(id), &url.address()));
-        let current: Vec<_> = self.members.iter().map(|it| founder(it.id, &it.peer)).collect();
+            listed.values().zip(1..).map(|(url, id)| bootstrap_member(NodeId(id), &url.address()));
+        let current: Vec<_> = self.members.iter().map(|it| bootstrap_member(it.id, &it.peer)).collect();
         let lists =
             (1..=current.len()).map(|size| current[..size].to_vec()).chain([of_flags.collect()]);
         let first = lists

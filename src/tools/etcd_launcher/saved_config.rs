@@ -1,7 +1,8 @@
 //! The `config.toml` that a node with etcd's flags keeps in its data directory, for other commands.
 //!
-//! Its list of members follows the cluster's, because `restore` founds a cluster from it. Comments
-//! at its top say where that list comes from. They are not keys, which a node would refuse.
+//! Its list of members follows the cluster's, because `restore` bootstraps a cluster from it.
+//! Comments at its top say where that list comes from. They are not keys, which a node would
+//! refuse.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -9,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_config::without_scheme;
-use quorate_node::founding::{FROM_FLAGS, is_from_flags};
+use quorate_node::bootstrap::{FROM_FLAGS, is_from_flags};
 use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership, NodeId};
 use quorate_server::run::Probe;
 use quorate_store::etcd_member_file;

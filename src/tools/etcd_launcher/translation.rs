@@ -298,7 +298,7 @@ fn first_bootstrap(
         return Err(mixed_peers());
     }
     match flag_set.text("initial-cluster-state").unwrap_or("new") {
-        "new" => Bootstrap::founding(flag_set, name(flag_set), listed),
+        "new" => Bootstrap::new_cluster(flag_set, name(flag_set), listed),
         "existing" => {
             let others = listed.iter().filter(|(other, _)| *other != name(flag_set));
             let others: Vec<_> = others.map(|(_, url)| url).collect();

@@ -1,4 +1,4 @@
-//! Decides whether a configuration's members may found the restored cluster.
+//! Decides whether a configuration's members may bootstrap the restored cluster.
 //!
 //! Each machine restores by itself. If each has a configuration that lists only its own node, each
 //! gets a cluster that takes writes. So the list is compared with the backup's, and a list of one
@@ -135,7 +135,8 @@ impl<'a> MemberEvidence<'a> {
             Origin::Listed if self.head.cluster_id == ClusterId(0) => Some("that node had peers"),
             _ if !self.has_old_name() => None,
             _ if has_joined(own) => Some("that node only joined the old cluster"),
-            // A node that had fellow founders once listed them, so they were taken out on purpose.
+            // A node that had other bootstrap members once listed them, so they were taken out on
+            // purpose.
             Origin::Written | Origin::Listed => {
                 others.iter().all(has_joined).then_some("that node only began the old cluster")
             }
@@ -165,7 +166,7 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(7);
     const GROWN: &[u64] = &[0, 5, 9];
-    const FOUNDED: &[u64] = &[0, 0, 0];
+    const BOOTSTRAPPED: &[u64] = &[0, 0, 0];
 
     /// The doubt about node `id`, with these keys in `[cluster]`, or "none". The backup is from
     /// entry 20. Its members were `added` at these indexes, and n9 was removed.
@@ -222,21 +223,21 @@ mod tests {
     }
 
     #[test]
-    fn one_node_founds_a_cluster_only_if_it_was_alone_or_was_chosen() {
+    fn one_node_bootstraps_a_cluster_only_if_it_was_alone_or_was_chosen() {
         use Origin::{Listed, Unconfirmed, Written};
         for (origin, id, keys, added, expected) in [
             (Written, 1, "", GROWN, "only began"),
             (Listed, 1, "", GROWN, "only began"),
             (Written, 2, "", GROWN, "only joined"),
             (Written, 2, "join = ['127.0.0.1:1']", &[0], "cluster.join"),
-            (Unconfirmed, 1, "", FOUNDED, "had peers"),
+            (Unconfirmed, 1, "", BOOTSTRAPPED, "had peers"),
             (Unconfirmed, 2, "", &[], "had peers"),
-            (Unconfirmed, 9, "peers = ['1=127.0.0.1:2']", FOUNDED, "was removed"),
-            (Unconfirmed, 1, "peers = ['2=127.0.0.2:2', '3=127.0.0.3:2']", FOUNDED, "none"),
+            (Unconfirmed, 9, "peers = ['1=127.0.0.1:2']", BOOTSTRAPPED, "was removed"),
+            (Unconfirmed, 1, "peers = ['2=127.0.0.2:2', '3=127.0.0.3:2']", BOOTSTRAPPED, "none"),
             (Unconfirmed, 1, "", &[0], "none"),
             (Written, 1, "join = ['127.0.0.1:1']", &[0], "none"),
-            (Written, 2, "", FOUNDED, "none"),
-            (Listed, 1, "", FOUNDED, "none"),
+            (Written, 2, "", BOOTSTRAPPED, "none"),
+            (Listed, 1, "", BOOTSTRAPPED, "none"),
             (Written, 4, "", GROWN, "none"),
         ] {
             let found = doubt(&origin, id, keys, added);

@@ -6,7 +6,7 @@ use quorate_backup::BackupInput;
 use quorate_backup::etcd_snapshot::Snapshot;
 use quorate_backup::verified_source::Verified;
 use quorate_config::{Config, Node};
-use quorate_node::founding::lock_if_unused;
+use quorate_node::bootstrap::lock_if_unused;
 use quorate_node::settings::quota_bytes;
 use quorate_protocol::types::{ClusterId, Member, Membership};
 use quorate_state::kv::{Jump, Outline, longest_jump};
@@ -34,7 +34,7 @@ pub struct Options<'a> {
     pub source: BackupInput<'a>,
     /// The file that the configuration comes from.
     pub config_file: &'a Path,
-    /// One node founds the cluster, whatever members the backup has.
+    /// One node bootstraps the cluster, whatever members the backup has.
     pub single_node: bool,
     /// The old cluster took no write after the backup, so the revision and the history are kept.
     pub planned_move: bool,

@@ -1,5 +1,5 @@
 //! All programs put jobs into one queue, and work on them. Each job must be acknowledged once or
-//! end in the dead queue, never both or neither.
+//! end in the dead-letter queue, never both or neither.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

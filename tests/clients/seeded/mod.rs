@@ -98,7 +98,7 @@ async fn run(seed: u64, plan: &Plan) -> Vec<String> {
         }
         jobs::finish(&programs).await;
         let is_alone = async || (lock.contenders().await.unwrap().len() == 1).then_some(());
-        wait_for("line without the waiters that gave up", TIMEOUT, is_alone).await;
+        wait_for("wait queue without the cancelled waiters", TIMEOUT, is_alone).await;
         each(&programs, async |it| drop(it.does(json!(["close"])).await)).await;
         account.check_sum(&programs).await;
         each(&programs, Program::check_results).await;

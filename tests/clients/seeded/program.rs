@@ -19,7 +19,7 @@ use crate::clients::{Language, secured};
 /// The deadline of all calls whose deadline is not drawn.
 pub(super) const UNHURRIED: Duration = Duration::from_secs(120);
 
-/// The lock that the test holds itself, so that clients wait for it in vain.
+/// The lock that the test holds itself, so that clients wait for it without success.
 pub(super) const TAKEN: &str = "taken";
 
 /// How a call increments its key.
@@ -151,7 +151,8 @@ impl<'a> Program<'a> {
         self.calls.borrow_mut()[place].result = result;
     }
 
-    /// Waits for a lock in vain. Its lease is too long to hide a waiter that is left behind.
+    /// Waits for a lock without success. Its lease is too long to hide a waiter that is left
+    /// behind.
     pub(super) async fn give_up_on_lock(&self, wait_ms: u64) {
         let result = self.does(json!(["take lock", TAKEN, 3_600_000, wait_ms])).await;
         if result != Err("timeout".into()) {

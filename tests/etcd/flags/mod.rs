@@ -112,7 +112,7 @@ fn envtests_line_starts_a_node_that_other_commands_find_and_that_restarts_on_ano
 }
 
 #[test]
-fn members_found_a_cluster_by_name_and_a_learner_joins_it_but_not_again_without_its_data() {
+fn members_bootstrap_a_cluster_by_name_and_a_learner_joins_it_but_not_again_without_its_data() {
     let machine = Machine::new();
     let (clients, peers) = (free_addresses(4), free_addresses(4));
     let names = ["red", "green", "blue", "late"];
@@ -185,7 +185,7 @@ fn a_first_member_that_has_lost_its_disk_does_not_go_on_as_a_second_cluster() {
     wait_until("exit", || wiped.try_wait().unwrap().is_some());
     drop(second);
     let again = run(machine.etcd(&format!("--name one {flags}")));
-    assert!(again.code == Some(65) && again.err.contains("founded it again"), "{again:?}");
+    assert!(again.code == Some(65) && again.err.contains("bootstrapped it again"), "{again:?}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use quorate_harness::{Setup, free_addresses, run, wait_until};
 use tempfile::TempDir;
 
 use super::hosts::Binary::{Etcd, Quorate};
-use super::hosts::{Host, founders, serve, stop, wait_for_members};
+use super::hosts::{Host, bootstrap_members, serve, stop, wait_for_members};
 use crate::etcd::quorate;
 
 /// Functions for the scripts of the sets. `usual` makes the files that a script has not made.
@@ -65,7 +65,7 @@ impl Set {
             "{server} --trusted-ca-file {ca} --client-cert-auth \
              {peer} --peer-trusted-ca-file {ca} --peer-client-cert-auth"
         );
-        let mut hosts = founders(2, &flags);
+        let mut hosts = bootstrap_members(2, &flags);
         let secure = free_addresses(2);
         for (host, secure) in hosts.iter_mut().zip(&secure) {
             host.more =
@@ -185,7 +185,7 @@ fn unusual_extensions_work_or_are_refused_before_etcd_stops() {
 #[ignore = "needs etcd and openssl"]
 fn peers_without_a_ca_of_their_own_trust_the_systems() {
     let set = Set::new("ca; usual");
-    let mut hosts = founders(2, &set.pair("peer-", "peer"));
+    let mut hosts = bootstrap_members(2, &set.pair("peer-", "peer"));
     let ca = set.file("ca.crt");
     for host in &mut hosts {
         host.start_as(Command::new("etcd").env("SSL_CERT_FILE", &ca));
@@ -207,7 +207,7 @@ fn peers_without_a_ca_of_their_own_trust_the_systems() {
 fn only_the_check_needs_the_files_and_a_member_of_quorate_starts_despite_a_fault() {
     let set =
         Set::new("ca; signed server prime256v1 \"$names extendedKeyUsage=clientAuth\"; usual");
-    let mut host = founders(1, "").remove(0);
+    let mut host = bootstrap_members(1, "").remove(0);
     let urls = format!("--listen-client-urls http://{},https://127.0.0.1:0", host.client);
     let ca = set.file("ca.crt");
     let flags = |name| format!("{urls} --trusted-ca-file {ca} {}", set.pair("", name));

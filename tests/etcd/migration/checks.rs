@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde_json::json;
 
 use super::hosts::Binary::{Etcd, Quorate};
-use super::hosts::{Host, add, founders, serve, stop};
+use super::hosts::{Host, add, bootstrap_members, serve, stop};
 use crate::etcd::{b64, quorate};
 
 const LONGEST_KEY: usize = 64 << 10;
 
 fn etcd(more: &str) -> Vec<Host> {
-    let mut hosts = founders(1, more);
+    let mut hosts = bootstrap_members(1, more);
     serve(&mut hosts, Etcd);
     hosts
 }
@@ -134,7 +134,7 @@ fn the_longest_keys_are_taken_over_sent_to_a_new_member_and_restored() {
     hosts[1].save(&hosts[1].path("saved.db"));
     hosts[1].shell(&format!("{program} backup save saved.own --config data"));
     for (file, more) in [("saved.own", ""), ("saved.db", "--after-loss")] {
-        let mut host = founders(1, "").remove(0);
+        let mut host = bootstrap_members(1, "").remove(0);
         std::fs::write(host.path("config.toml"), host.ask("--print-config").success()).unwrap();
         let file = hosts[1].path(file);
         host.shell(&format!("{program} restore {} --single-node {more}", file.display()));

@@ -210,8 +210,9 @@ fn first_flags(hosts: &[Host]) -> Vec<String> {
     hosts.iter().map(|it| format!("{shared} --initial-advertise-peer-urls {}", it.peer)).collect()
 }
 
-/// Founders that have not started. With a peer certificate in `more`, their peer URLs have TLS.
-pub(super) fn founders(size: usize, more: &str) -> Vec<Host> {
+/// Bootstrap members that have not started. With a peer certificate in `more`, their peer URLs have
+/// TLS.
+pub(super) fn bootstrap_members(size: usize, more: &str) -> Vec<Host> {
     let mut hosts: Vec<_> = (0..size).map(|at| Host::new(&format!("m{at}"))).collect();
     let has_tls = ["--peer-auto-tls", "--peer-cert-file"].iter().any(|flag| more.contains(flag));
     for host in hosts.iter_mut().filter(|_| has_tls) {

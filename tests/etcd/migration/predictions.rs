@@ -5,7 +5,7 @@ use std::process::Command;
 use quorate_harness::{Finished, run, split, wait_until};
 
 use super::hosts::Binary::{Etcd, Quorate};
-use super::hosts::{Host, founders, serve};
+use super::hosts::{Host, bootstrap_members, serve};
 use crate::etcd::quorate;
 
 fn ask(host: &Host, line: &str) -> Finished {
@@ -14,7 +14,7 @@ fn ask(host: &Host, line: &str) -> Finished {
 
 /// A stopped member with one key. `good` is a copy of its directory.
 fn stopped() -> Host {
-    let mut host = founders(1, "").remove(0);
+    let mut host = bootstrap_members(1, "").remove(0);
     host.start(Quorate);
     host.create("first");
     host.stop();
@@ -60,7 +60,7 @@ fn a_node_with_a_config_toml_does_not_serve_outlived_data_either() {
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_removed_marker_is_reported_before_a_start_empties_the_member_and_the_advice_works() {
-    let mut hosts = founders(3, "");
+    let mut hosts = bootstrap_members(3, "");
     serve(&mut hosts, Quorate);
     hosts[0].create("first");
     let host = &mut hosts[0];
@@ -85,7 +85,7 @@ fn a_removed_marker_is_reported_before_a_start_empties_the_member_and_the_advice
 #[test]
 #[ignore = "needs etcd"]
 fn doctor_names_the_takeover_of_etcds_directory() {
-    let mut hosts = founders(2, "");
+    let mut hosts = bootstrap_members(2, "");
     serve(&mut hosts, Etcd);
     hosts[0].create("first");
     let host = &mut hosts[0];

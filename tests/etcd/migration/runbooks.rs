@@ -3,13 +3,13 @@
 use quorate_harness::wait_until;
 
 use super::hosts::Binary::{Etcd, Quorate};
-use super::hosts::{Host, WHOLE, add, founders, restore, serve, stop, wait_for_members};
+use super::hosts::{Host, WHOLE, add, bootstrap_members, restore, serve, stop, wait_for_members};
 use crate::members::bootstrap::end_first_start;
 
 const FORCE: &str = "--force-new-cluster";
 
 fn cluster(size: usize, more: &str) -> Vec<Host> {
-    let mut hosts = founders(size, more);
+    let mut hosts = bootstrap_members(size, more);
     serve(&mut hosts, Quorate);
     hosts[0].create("first");
     assert!(hosts.iter().all(|host| host.entries().len() == 1));
@@ -18,8 +18,8 @@ fn cluster(size: usize, more: &str) -> Vec<Host> {
 
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-fn a_founder_that_starts_late_as_existing_joins_and_votes() {
-    let mut hosts = founders(3, "");
+fn a_bootstrap_member_that_starts_late_as_existing_joins_and_votes() {
+    let mut hosts = bootstrap_members(3, "");
     for host in &mut hosts[..2] {
         host.start(Quorate);
         wait_until("a waiting member", || host.log().contains("first start: waiting for"));
@@ -39,7 +39,7 @@ fn a_founder_that_starts_late_as_existing_joins_and_votes() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn members_restart_without_their_initial_flags() {
     // Their certificates must name the host that the other member knows.
-    let mut hosts = founders(2, "--peer-auto-tls");
+    let mut hosts = bootstrap_members(2, "--peer-auto-tls");
     for host in &mut hosts {
         host.initial = host.initial.replace("127.0.0.1", "localhost");
     }
@@ -177,16 +177,16 @@ fn a_wiped_first_member_of_a_restored_cluster_stops_whenever_it_meets_another() 
     hosts.iter_mut().for_each(Host::kill);
     hosts[0].shell("rm -r data");
     serve(&mut hosts[..1], Quorate);
-    // It does not matter how long ago the empty store was founded.
+    // It does not matter how long ago the empty store was bootstrapped.
     hosts[0].kill();
     hosts[0].shell("sed -i 's/^founded = .*/founded = 7/' data/identity.toml");
     serve(&mut hosts[..1], Quorate);
     hosts[1].start(Quorate);
-    hosts[0].refuses("founded it again");
+    hosts[0].refuses("bootstrapped it again");
     wait_until("a refusal before it serves", || {
         hosts[0].shell("rm -r data");
         hosts[0].start(Quorate);
-        hosts[0].refuses("founded it again");
+        hosts[0].refuses("bootstrapped it again");
         !hosts[0].path("data/log").exists()
     });
 }

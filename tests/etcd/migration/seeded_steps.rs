@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::hosts::{
-    Binary, Host, ONLY_MEMBER, WHOLE, add, founders, remove, restore, serve, stop, wait_for_members,
+    Binary, Host, ONLY_MEMBER, WHOLE, add, bootstrap_members, remove, restore, serve, stop, wait_for_members,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -156,7 +156,7 @@ fn steps(world: &mut World) -> Vec<Step> {
 
 fn history(seed: u64, under_test: Binary) -> Vec<Value> {
     let mut random = Random::new(seed);
-    let hosts = founders(if random.below(2) == 0 { 1 } else { 3 }, "");
+    let hosts = bootstrap_members(if random.below(2) == 0 { 1 } else { 3 }, "");
     let binary = if random.below(3) == 0 { under_test } else { Binary::Etcd };
     let snapshots = TempDir::new().unwrap();
     let mut world = World { hosts, binary, under_test, snapshots, random, count: 0 };

@@ -337,9 +337,9 @@ impl Cluster {
                 .iter()
                 .filter(|status| status.leader.as_ref().is_some_and(|l| l.id.0 == newest.node));
             // A new cluster has its store a moment after its leader, and not every test retries.
-            let is_founding = newest.revision <= 1
+            let is_bootstrapping = newest.revision <= 1
                 && follow.clone().any(|status| status.has_store == Some(false));
-            (!is_founding && follow.count() * 2 > self.children.len()).then_some(newest.node)
+            (!is_bootstrapping && follow.count() * 2 > self.children.len()).then_some(newest.node)
         });
         found.await
     }

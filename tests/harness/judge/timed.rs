@@ -113,7 +113,7 @@ impl<'a> Ends<'a> {
             if pair[1].from < pair[0].until {
                 failures.push(format!("a lock had two holders: {pair:?}"));
             } else if pair[1].fence <= pair[0].fence {
-                failures.push(format!("a fencing number did not increase: {pair:?}"));
+                failures.push(format!("a fencing token did not increase: {pair:?}"));
             }
         }
         // A holder whose key is deleted has lost the lock, whether or not another client was

@@ -104,7 +104,7 @@ enum Recipe {
 const RECIPES: [Recipe; 3] = [Recipe::Lock, Recipe::Election, Recipe::Queue];
 
 impl Recipe {
-    /// A word that occurs only in the request that joins the waiting line or claims an item.
+    /// A word that occurs only in the request that joins the wait queue or claims an item.
     fn word(self) -> &'static str {
         match self {
             Recipe::Lock | Recipe::Election => "contender",
@@ -112,7 +112,7 @@ impl Recipe {
         }
     }
 
-    /// Acquires in a task, which reports its fencing number and holds on until it is aborted.
+    /// Acquires in a task, which reports its fencing token and holds on until it is aborted.
     fn start(self, client: &Client) -> (tokio::task::JoinHandle<()>, oneshot::Receiver<u64>) {
         let client = client.clone();
         let (report, fence) = oneshot::channel();
@@ -212,9 +212,9 @@ async fn a_command_that_was_killed_does_not_displace_its_successor() {
         let mut retry = start(cluster.endpoint(1));
         let before = leased_reach(&direct, 1).await;
         detour.deliver().await;
-        let mut line = leased(&direct).await;
-        line.sort_by_key(|entry| entry.create_revision);
-        assert_eq!(line[0], before[0], "{words:?}");
+        let mut wait_queue = leased(&direct).await;
+        wait_queue.sort_by_key(|entry| entry.create_revision);
+        assert_eq!(wait_queue[0], before[0], "{words:?}");
         assert_eq!(retry.try_wait().unwrap(), None, "{words:?}");
     }
 }

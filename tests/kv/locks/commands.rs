@@ -1,4 +1,4 @@
-//! `quorate lock` leaves the waiting line however it exits, and no part of a job outlives its lock.
+//! `quorate lock` leaves the wait queue however it exits, and no part of a job outlives its lock.
 
 use quorate_harness::{exit_code, wait_until};
 
@@ -33,7 +33,7 @@ fn join(cluster: &Cluster) -> Running {
 
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-fn a_command_leaves_the_line_however_it_ends() {
+fn a_command_leaves_the_wait_queue_however_it_ends() {
     let cluster = cluster(1);
     let mut holder = join(&cluster);
     for wait in ["0", "1ms", "200ms"] {

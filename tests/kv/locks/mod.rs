@@ -90,8 +90,8 @@ fn holder(cluster: &Cluster) -> Running {
 /// Waits until one of the processes holds the lock, and returns its index.
 async fn holding(client: &Client, processes: &[Running]) -> usize {
     let found = wait_for("a process that holds the lock", TIMEOUT, async || {
-        let line = client.lock("count").contenders().await.ok()?;
-        let holder = &line.first()?.value;
+        let wait_queue = client.lock("count").contenders().await.ok()?;
+        let holder = &wait_queue.first()?.value;
         processes.iter().position(|process| *holder == format!("process {}", process.id()))
     });
     found.await
@@ -131,7 +131,7 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
     let fences: Vec<u64> =
         fences.text().unwrap().split_whitespace().map(|fence| fence.parse().unwrap()).collect();
     assert_eq!(Some(i64::try_from(fences.len()).unwrap()), added);
-    assert!(fences.is_sorted(), "a fencing number fell: {fences:?}");
+    assert!(fences.is_sorted(), "a fencing token fell: {fences:?}");
     // The key is missing if no holder was paused in the middle of its work.
     let late = store.get("late").await.unwrap().and_then(|late| late.number()).unwrap_or(0);
     println!("{} writes under a lock; {late} came too late, and were not executed", fences.len());
@@ -175,14 +175,14 @@ async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     assert!(lock("bob").acquire_within(SHORT / 4).await.unwrap().is_none());
     let waiting = lock("carl");
     let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
-    let line = wait_for("a waiter", TIMEOUT, async || {
-        let line = lock("").contenders().await.unwrap();
+    let wait_queue = wait_for("a waiter", TIMEOUT, async || {
+        let wait_queue = lock("").contenders().await.unwrap();
         let names: Vec<String> =
-            line.iter().map(|one| String::from_utf8_lossy(&one.value).into_owned()).collect();
-        (names == ["ann", "carl"]).then_some(line)
+            wait_queue.iter().map(|one| String::from_utf8_lossy(&one.value).into_owned()).collect();
+        (names == ["ann", "carl"]).then_some(wait_queue)
     });
-    let line = line.await;
-    assert_eq!([line[0].holds, line[1].holds], [true, false]);
+    let wait_queue = wait_queue.await;
+    assert_eq!([wait_queue[0].holds, wait_queue[1].holds], [true, false]);
     let fence = first.fence();
     first.announce("ann, at work").await.unwrap();
     assert_eq!(lock("").contenders().await.unwrap()[0].value, "ann, at work");

@@ -38,7 +38,7 @@ fn last_run(cluster: &Cluster) -> Value {
     serde_json::from_str(&output(cluster, &["lock", "job", "--last-run", "--json"])).unwrap()
 }
 
-/// Starts a job that lasts until [`finish`], and waits until it has a place in the line.
+/// Starts a job that lasts until [`finish`], and waits until it has a place in the wait queue.
 fn join(cluster: &Cluster, holder: &str, flags: &[&str]) -> Running {
     let script = "until [ -e finish ]; do sleep 0.05; done";
     let process = Running::start(job(cluster, holder, flags, script).stderr(Stdio::piped()));
@@ -87,7 +87,7 @@ fn a_job_runs_again_only_in_the_next_period_or_by_force() {
         assert_eq!(run(&cluster, holder, &[], ""), quiet);
     }
     assert_eq!(runs(&cluster), "ann operator bob");
-    // The record is not a place in the line.
+    // The record is not a place in the wait queue.
     assert_eq!(output(&cluster, &["lock", "job", "--list"]), "");
     output(&cluster, &["lock", "job", "--wait", "0", "--", "true"]);
 }

@@ -1,4 +1,4 @@
-//! Every place in a lock's waiting line has a lease, and belongs to a program that is still
+//! Every place in a lock's wait queue has a lease, and belongs to a program that is still
 //! waiting.
 
 use quorate_client::Expect;
@@ -7,8 +7,8 @@ use tokio::time::timeout;
 use super::commands::output;
 use super::*;
 
-async fn line_of(client: &Client, length: usize) {
-    wait_for("the line's length", TIMEOUT, async || {
+async fn await_contenders(client: &Client, length: usize) {
+    wait_for("the length of the wait queue", TIMEOUT, async || {
         (client.lock("job").contenders().await.ok()?.len() == length).then_some(())
     })
     .await;
@@ -19,7 +19,7 @@ pub(super) fn http() -> ureq::Agent {
 }
 
 #[tokio::test]
-async fn no_write_leaves_a_key_of_a_line_without_a_lease() {
+async fn no_write_leaves_a_key_of_a_wait_queue_without_a_lease() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     for key in [
@@ -120,7 +120,7 @@ async fn waiting_and_leaving_outlast_an_outage() {
     let held = hasty.lock("job").ttl(LONG).acquire().await.unwrap();
     let lock = hasty.lock("job").ttl(SHORT);
     let waiter = tokio::spawn(async move { lock.acquire().await });
-    line_of(&client, 2).await;
+    await_contenders(&client, 2).await;
     hasty.put("round trip", "x").await.unwrap();
     cluster.kill(1);
     // Both calls time out, which takes longer than the waiter's lease and its next attempt to join.

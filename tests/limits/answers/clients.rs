@@ -178,7 +178,7 @@ async fn read_native(
         let Message::Binary(frame) = message.map_err(Failed::wrong)? else { continue };
         for reply in Replies::new(&frame) {
             let RawReply { id, result, event } = reply.unwrap();
-            // Other replies are signs of life, and further events.
+            // Other replies are keepalives, and further events.
             let Some(request) = requests.get(&id).filter(|_| !outcomes.contains_key(&id)) else {
                 continue;
             };

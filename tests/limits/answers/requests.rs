@@ -67,7 +67,7 @@ pub(super) struct Target {
     pub(super) revision: u64,
     /// The session to resolve a request of.
     pub(super) session: u64,
-    /// The store's number.
+    /// The store id.
     pub(super) store: u64,
 }
 

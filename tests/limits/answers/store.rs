@@ -164,7 +164,7 @@ impl Store {
         cluster.leader().await;
         let client = cluster.client().await;
         let number = async || Some(client.status().await.ok()?.store).filter(|it| *it != 0);
-        let number = wait_for("the store's number", TIMEOUT, number).await;
+        let number = wait_for("the store id", TIMEOUT, number).await;
         let mut store = Self { cluster, client, number, revision: 0, session: 0 };
         store.fill(values).await;
         match values {

@@ -9,8 +9,8 @@ use quorate_protocol::wire::client::{KeyRange, Op, Range};
 
 use super::*;
 
-/// Writes as a modest client until the timeline says that connections were closed, and returns that
-/// record. None of its writes may fail.
+/// Writes as a modest client until the event log says that connections were closed, and returns
+/// that record. None of its writes may fail.
 async fn write_until_closed(cluster: &Cluster, event_bytes: usize) -> String {
     let client = cluster.client().await;
     let round = async || {

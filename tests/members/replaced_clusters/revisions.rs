@@ -1,4 +1,4 @@
-//! A restored cluster gives out no revision or fencing number of the cluster that it replaces.
+//! A restored cluster gives out no revision or fencing token of the cluster that it replaces.
 
 use std::assert_matches;
 
@@ -14,14 +14,14 @@ use crate::members::replaced_clusters::{quorate, restore, save};
 
 const INEXACT: u64 = 1 << 53;
 
-/// Takes a lock and releases it. Returns its fencing number.
+/// Takes a lock and releases it. Returns its fencing token.
 async fn fence(cluster: &Cluster) -> u64 {
     cluster.client().await.lock("job").run(async |held| held.fence()).await.unwrap()
 }
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn fencing_numbers_rise_through_repeated_and_chained_restores() {
+async fn fencing_tokens_rise_through_repeated_and_chained_restores() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let first = save(&cluster, "first");
     let mut fences = vec![fence(&cluster).await];

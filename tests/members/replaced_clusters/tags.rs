@@ -59,7 +59,7 @@ fn a_tag_is_not_valid_in_another_restore_with_the_same_revisions() {
     tags_do_not_outlast(&mut cluster, |it| restore(it, &backup, &["--revision-jump", "7"]));
 }
 
-/// Without a checkpoint, a node learns its store's number anew from the log.
+/// Without a checkpoint, a node learns its store id anew from the log.
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_tag_is_valid_at_a_node_that_has_just_restarted() {

@@ -127,7 +127,7 @@ async fn a_node_that_waits_for_its_snapshot_only_describes_itself_on_every_route
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_log_from_before_the_first_token_is_no_store_even_after_a_restart() {
-    // Only a founder that starts late gets the log from its beginning, and not a snapshot.
+    // Only a bootstrap member that starts late gets the log from its beginning, and not a snapshot.
     let mut cluster = setup("[raft]\nbatch_bytes = 65_536\n").prepare();
     cluster.others(EMPTY).into_iter().for_each(|id| start_without_waiting(&mut cluster, id));
     let mut cluster = filled(cluster, 120).await;
@@ -194,7 +194,7 @@ async fn a_wiped_node_denies_no_key_and_its_clients_read_elsewhere() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn commands_neither_wait_for_a_wiped_node_nor_believe_it_nor_replace_it_twice() {
+async fn commands_neither_wait_for_a_wiped_node_nor_trust_it_nor_replace_it_twice() {
     let mut cluster = filled(setup("").start(), 0).await;
     wipe(&mut cluster).await;
     cluster.start_node(EMPTY);

@@ -177,8 +177,8 @@ async fn a_write_whose_leader_dies_is_unknown_and_its_retry_is_executed_once() {
     three.hold_acknowledgements();
     three.hold(Way::nodes(three.leader, three.follower), "AppendEntries");
     socket.send(&[(1, append("a")), (2, append("b"))]).await;
-    let sign_of_life = socket.inner.next().await.unwrap().unwrap();
-    assert!(sign_of_life.is_binary() && sign_of_life.is_empty(), "{sign_of_life:?}");
+    let keepalive = socket.inner.next().await.unwrap().unwrap();
+    assert!(keepalive.is_binary() && keepalive.is_empty(), "{keepalive:?}");
 
     three.cluster.kill(three.leader);
     assert_eq!(socket.reply(1).await.unwrap_err().code, ErrorCode::UnknownOutcome);

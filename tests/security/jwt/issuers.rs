@@ -83,7 +83,7 @@ async fn only_a_rule_that_spells_out_its_name_makes_an_admin() {
 }
 
 #[tokio::test]
-async fn a_spiffe_bundle_vouches_only_with_its_keys_for_jwts() {
+async fn only_the_jwt_keys_of_a_spiffe_bundle_are_trusted() {
     let [issuer, x509] = [Issuer::new(), Issuer::new()];
     let keys = [with(x509.jwk(), "use", "x509-svid"), with(issuer.jwk(), "use", "jwt-svid")];
     let bundle = json!({"spiffe_sequence": 1, "keys": keys}).to_string();

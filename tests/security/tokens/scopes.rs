@@ -175,7 +175,7 @@ async fn a_token_for_one_queue_lock_or_election_gets_no_neighbour() {
 }
 
 #[tokio::test]
-async fn a_wait_needs_the_right_to_its_queue_or_line_for_as_long_as_it_lasts() {
+async fn a_wait_needs_the_right_to_its_queue_or_lock_for_as_long_as_it_lasts() {
     let guarded = Guarded::start(1, "").await;
     let secret = guarded.issue("mailer", "--role writer --queue mail --lock mail");
     let mut socket = Socket::connect(guarded.cluster.endpoint(1)).await.unwrap();

@@ -15,7 +15,7 @@ async fn assert_is_named_and_corrected(part: &str, text: &str) {
     let before = files(&stopped.dir);
     let said = stopped.doctor().success();
     assert!(said.contains(&format!("{part} has a flipped bit")), "{said}");
-    assert!(said.contains("the next start mends its checkpoint: check this disk"), "{said}");
+    assert!(said.contains("the next start repairs its checkpoint: check this disk"), "{said}");
     assert!(stopped.recover().success().contains(&format!("{KEYS} keys")));
     assert_eq!(files(&stopped.dir), before);
     stopped.cluster.start_node(1);

@@ -75,8 +75,8 @@ async fn flip_until(cluster: &Cluster, id: u64, text: &str, has_effect: impl Asy
     panic!("the text is not in memory");
 }
 
-/// Checks that node `id` has mended the value by itself, and that a restart loses no key.
-async fn assert_mended(cluster: &mut Cluster, id: u64) {
+/// Checks that node `id` has repaired the value by itself, and that a restart loses no key.
+async fn assert_repaired(cluster: &mut Cluster, id: u64) {
     wait_for("the cure", 3 * TIMEOUT, async || {
         cluster.status(id).await.filter(|it| it.has_alarm("state_replaced"))
     })
@@ -104,7 +104,7 @@ async fn a_single_node_rebuilds_its_state_before_it_finishes_a_checkpoint() {
     let mut cluster = single_node().await.cluster;
     write_and_flip(&cluster, 1).await;
     wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
-    assert_mended(&mut cluster, 1).await;
+    assert_repaired(&mut cluster, 1).await;
 }
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn a_write_that_depends_on_a_flipped_bit_gets_its_true_result_after_the_re
         .await;
     assert!(swap.unwrap().swapped);
     assert_eq!(client.get("account").await.unwrap().entry.unwrap().version, 2);
-    assert_mended(&mut cluster, 1).await;
+    assert_repaired(&mut cluster, 1).await;
 }
 
 #[tokio::test]
@@ -148,7 +148,7 @@ async fn a_misnamed_change_ends_a_watch_as_compacted_and_the_rebuild_restores_it
     })
     .await;
     wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
-    assert_mended(&mut cluster, 1).await;
+    assert_repaired(&mut cluster, 1).await;
     assert_eq!(first_key(&cluster).await.unwrap(), KEY);
 }
 
@@ -170,7 +170,7 @@ async fn a_backup_with_a_flipped_bit_fails_in_each_tool() {
         // The scrub may have been quicker.
         let is_right = || !std::fs::read(&file).unwrap().windows(7).any(|it| it == b"calance");
         assert!(has_failed || is_right(), "{tool:?}");
-        assert_mended(cluster, 1).await;
+        assert_repaired(cluster, 1).await;
     }
 }
 
@@ -181,7 +181,7 @@ async fn the_scrub_has_a_leader_rebuild_its_state_while_one_of_three_is_down() {
     [1, 3].into_iter().for_each(|id| cluster.start_node(id));
     let leader = cluster.leader().await;
     write_and_flip(&cluster, leader).await;
-    assert_mended(&mut cluster, leader).await;
+    assert_repaired(&mut cluster, leader).await;
 }
 
 #[tokio::test]
@@ -193,7 +193,7 @@ async fn a_single_node_whose_files_are_damaged_too_serves_nothing_and_recover_sa
     files(&values)
         .into_keys()
         .for_each(|name| super::running_nodes::rot(&values.join(name), "<004>"));
-    // A backup finds the bit at once, and writes no checkpoint that would mend the file.
+    // A backup finds the bit at once, and writes no checkpoint that would repair the file.
     assert_ne!(stopped.cluster.quorate(&["backup", "save", &stopped.backup()]).code, Some(0));
     let doctor = || stopped.cluster.quorate(&["doctor"]).code_and_text().1;
     wait_until("the advice", || {

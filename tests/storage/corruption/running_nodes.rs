@@ -153,7 +153,7 @@ pub(super) fn rot(path: &Path, text: &str) {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn the_scrub_mends_a_value_file_before_a_restart_needs_it() {
+async fn the_scrub_repairs_a_value_file_before_a_restart_needs_it() {
     let Stopped { mut cluster, dir, .. } = Stopped::new(1, "segments").await;
     cluster.start_node(1);
     cluster.leader().await;

@@ -407,7 +407,7 @@ fn spoil(state: &Path) {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_cluster_of_one_keeps_a_damaged_state_and_its_log_until_it_is_mended() {
+async fn a_cluster_of_one_keeps_a_damaged_state_and_its_log_until_it_is_repaired() {
     let mut cluster = stopped(1).await;
     let dir = cluster.data_dir(1);
     let whole = cluster.copy_aside(1);

@@ -150,7 +150,7 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
     assert_eq!(browser.value(&format!("!{}", button("Edit"))).await, true);
     assert_eq!(browser.value(&format!("!{}", button("Delete folder"))).await, true);
     until_text(&mut browser, "Expires in 1 h 5").await;
-    for (view, text) in [("held", "Only a token for all keys"), ("events", "Timeline")] {
+    for (view, text) in [("held", "Only a token for all keys"), ("events", "Event log")] {
         browser.click(&format!("nav a[href='#{view}']")).await;
         until_text(&mut browser, text).await;
         assert_eq!(browser.value("document.querySelectorAll('main p.bad').length").await, 0);
@@ -195,7 +195,7 @@ async fn a_token_for_a_queue_and_a_lock_sees_no_error() {
     assert_eq!(browser.value(&format!("!{}", button("Export all"))).await, true);
     for (view, text) in [
         ("held", "Only a token for all keys"),
-        ("events", "Timeline"),
+        ("events", "Event log"),
         ("clients", "covers only some keys"),
         ("keys", "only for queues"),
     ] {

@@ -119,6 +119,6 @@ async fn a_phone_on_localhost_writes_after_its_leader_has_died_and_can_follow_th
     browser.value("location.hash = '#film'").await;
     until_on_screen(&mut browser, &button("Continue")).await;
     browser.value("location.hash = '#events'").await;
-    browser.until("document.querySelector('.timeline time')").await;
+    browser.until("document.querySelector('.eventlog time')").await;
     assert_eq!(browser.value(accessibility::PALE_TEXT).await, json!([]));
 }

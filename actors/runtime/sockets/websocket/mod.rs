@@ -47,7 +47,7 @@ pub enum Incoming {
     Ping(Bytes),
     /// The answer to a ping.
     Pong,
-    /// A part of a message. It is a sign of life.
+    /// A part of a message. It shows that the peer is alive.
     Part,
 }
 

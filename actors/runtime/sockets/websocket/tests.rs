@@ -75,7 +75,7 @@ async fn a_wrong_header_ends_the_input_at_once() {
 }
 
 #[actix_rt::test]
-async fn parts_are_signs_of_life_and_pings_do_not_prolong_a_message() {
+async fn parts_are_keepalives_and_pings_do_not_prolong_a_message() {
     let (mut socket, mut other) = connected(&frame(FIRST, 10), 100);
     socket.arrival.pace = Pace::new(Duration::from_millis(100));
     assert_eq!(socket.next().await, Ok(Incoming::Part));

@@ -157,7 +157,7 @@ impl Maintenance {
             0 => &progress.address,
             failures => &progress.addresses[failures % progress.addresses.len()],
         };
-        let no_base = |why: String| io::Error::other(format!("no base from {address}: {why}"));
+        let no_base = |why: String| io::Error::other(format!("no full backup from {address}: {why}"));
         let nodes = host.connect();
         let (head, from) =
             nodes.base(address, timeline.store(), TIMEOUT).and_then(head_of).map_err(no_base)?;
@@ -176,7 +176,7 @@ impl Maintenance {
         write_whole(storage, &file.sum(out.sum()).name(), &[])?;
         out.to.finish()?;
         self.next_base = host.now() + (self.job.since(began) * REST).min(*keep / 2);
-        host.note(&format!("wrote a base of {} at {moment}", in_words(bytes)));
+        host.note(&format!("wrote a full backup of {} at {moment}", in_words(bytes)));
         Ok(())
     }
 }

@@ -114,7 +114,7 @@ impl Archiver {
     fn write_timeline(&self, start: &Start, stops: &AtomicBool) -> Ended {
         let job = Arc::new(Job::new(self, start));
         let place = self.storage.place();
-        self.host.note(&format!("following into {place}, line {}", start.timeline.number));
+        self.host.note(&format!("following into {place}, timeline {}", start.timeline.number));
         let shared = Arc::clone(&job);
         std::thread::spawn(move || progress_reports::keep_reporting(&shared));
         repeat(&job, RestoreCheck::new(&job, start), RestoreCheck::step);

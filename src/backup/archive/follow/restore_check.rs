@@ -75,7 +75,7 @@ impl RestoreCheck {
         let trouble = match &found {
             Err(failed) => Some(failed.message.clone()),
             Ok(Finding { base: None, unread: None, .. }) if progress.restorable.is_some() => Some(
-                "the archive's newest moment cannot be restored, so it needs a new base".into(),
+                "the archive's newest moment cannot be restored: a new full backup is needed".into(),
             ),
             Ok(_) => None,
         };
@@ -115,8 +115,8 @@ impl RestoreCheck {
             write_whole(&job.storage, &fork_marker.name(), &[])?;
             self.noted_fork_marker = highest;
             job.host.warn(&format!(
-                "another store has begun line {highest} of the archive, so `restore` needs --line. \
-                 If that store is given up, restart this archiver once with --new-line"
+                "another store has begun timeline {highest} of the archive, so `restore` needs \
+                 --line. If that store is abandoned, restart this archiver once with --new-line"
             ));
         }
         Ok(())

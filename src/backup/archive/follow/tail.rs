@@ -135,8 +135,8 @@ impl Tail {
                 "it has another store".to_owned()
             }
             Ok((excerpt, mark)) if mark.index < highest || self.differs(&excerpt) => {
-                let text = "the cluster has gone back to an earlier state, so a new line begins in \
-                    the archive";
+                let text = "the cluster has gone back to an earlier state, so a new timeline \
+                    begins in the archive";
                 self.job.host.warn(text);
                 return Err(Ended::WentBack);
             }
@@ -267,7 +267,8 @@ impl Tail {
         let gap = self.job.file(Kind::Gap, self.pending.last(), mark.index, mark.into());
         write_whole(&self.job.storage, &gap.name(), &[])?;
         let text = format!(
-            "the cluster no longer has the entries after {}: the archive gets a gap, and a new base",
+            "the cluster no longer has the entries after {}: the archive gets a gap, and a new \
+             full backup",
             self.moment
         );
         self.job.host.warn(&text);

@@ -98,7 +98,7 @@ impl Storage for Directory {
     fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.root.join(name);
         unless_missing(fs::remove_file(&path))?;
-        // This succeeds only for a line without files.
+        // This succeeds only for a timeline without files.
         let _ = path.parent().map(fs::remove_dir);
         Ok(())
     }

@@ -8,7 +8,7 @@ use quorate_core::start::{Answers, Decision, Flags, PeerQuestion, RunningCluster
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::start::{self, Launcher};
-use quorate_node::{boot, exposure, founding, join, jwt, tls};
+use quorate_node::{boot, exposure, bootstrap, join, jwt, tls};
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
 use quorate_store::ownership::act_as_owner;
@@ -134,7 +134,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     start.settings.tls = tls;
     start.settings.jwt = verifier;
     start.settings.web.root_password = root_password;
-    let first_start = founding::prepare(node, &start)?;
+    let first_start = bootstrap::prepare(node, &start)?;
     if first_start.is_none() {
         connect::run(async { Ok(exposure::check_upgrade(&config, node, &start.settings).await?) })?;
     }
@@ -158,7 +158,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     Ok(ended.map_err(quorate_node::Error::from)?)
 }
 
-/// The id of the cluster that the node joins, if it is new and does not found one.
+/// The id of the cluster that the node joins, if it is new and does not bootstrap one.
 fn cluster_to_join(
     common: &Common,
     config: &Config,
@@ -185,7 +185,7 @@ fn cluster_to_join(
                 answers.cluster = Some(connect::run(async { Ok(asking.await?) })?);
             }
             Decision::Join(cluster) => return Ok(Some(cluster)),
-            Decision::Found => return check_shared_list(common, config, node).map(|()| None),
+            Decision::Bootstrap => return check_shared_list(common, config, node).map(|()| None),
             _ => return Ok(None),
         }
     }
@@ -219,7 +219,7 @@ fn addresses_to_join(config: &Config, join: &[String]) -> Result<Vec<String>, Fa
     of_file.map_err(|failed| Failed { exit: exit::CONFIG, code: "config", ..failed })
 }
 
-/// Checks that a founder has the same list of members as the others.
+/// Checks that a bootstrap member has the same list of members as the others.
 fn check_shared_list(common: &Common, config: &Config, node: &Node) -> Result<(), Failed> {
     // The other nodes take this node's addresses from the file. If the environment overrides them,
     // the member lists differ and the nodes form separate clusters permanently. Reread the file

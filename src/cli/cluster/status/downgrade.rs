@@ -1,4 +1,4 @@
-//! Whether the nodes can go back to an older version.
+//! Whether the nodes can be downgraded to an older version.
 //!
 //! They can while a member still runs it, because no leader writes an entry that a member cannot
 //! read. Once the last member is upgraded, such an entry may come at any time.
@@ -94,15 +94,15 @@ mod tests {
         Status { version: version.to_owned(), data_level: Some(data_level), ..Status::default() }
     }
 
-    /// The way back of members with these levels and reports.
-    fn way_back(members: [(u64, Option<&Status>); 2], has_leader: bool) -> Value {
+    /// Whether members with these levels and reports can be downgraded.
+    fn downgrade(members: [(u64, Option<&Status>); 2], has_leader: bool) -> Value {
         let member = |(id, (level, report))| Member { id: NodeId(id), level: Some(level), report };
         let members: Vec<_> = (1..).zip(members).map(member).collect();
         json!(Downgrade::for_members(&members, 6, has_leader))
     }
 
     #[test]
-    fn the_way_back_is_open_to_a_version_only_while_a_member_runs_it() {
+    fn a_downgrade_is_open_to_a_version_only_while_a_member_runs_it() {
         let old = (5, Some(&report("0.8.0", 5)));
         let new = (6, Some(&report("0.9.0", 5)));
         let has_newer_data = (6, Some(&report("0.9.0", 6)));
@@ -118,16 +118,16 @@ mod tests {
             ([new, (5, None)], &unknown),
             ([old, (6, None)], &unknown),
         ] {
-            assert_eq!(&way_back(members, true), expected);
+            assert_eq!(&downgrade(members, true), expected);
         }
-        assert_eq!(way_back([new, old], false), json!({"state": "unknown", "silent": []}));
+        assert_eq!(downgrade([new, old], false), json!({"state": "unknown", "silent": []}));
     }
 
     #[test]
-    fn the_way_back_is_not_open_while_a_member_has_a_hole_in_its_log() {
+    fn a_downgrade_is_not_open_while_a_member_has_a_hole_in_its_log() {
         let damaged = Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..report("0.9.0", 5) };
         let beside = |level, version| {
-            way_back([(level, Some(&report(version, 5))), (6, Some(&damaged))], true)
+            downgrade([(level, Some(&report(version, 5))), (6, Some(&damaged))], true)
         };
         assert_eq!(beside(5, "0.8.0"), json!({"state": "unknown", "cannot_restart": [2]}));
         assert_eq!(beside(6, "0.9.0"), json!({"state": "closed"}));

@@ -33,8 +33,9 @@ impl Level {
     pub(super) fn line(&self) -> String {
         let level = self.cluster.map_or("unknown".to_owned(), |level| level.to_string());
         let old = nodes(&self.held_back_by);
+        // Scripts match the start of the line, so the explanation goes last.
         format!(
-            "level {level}, held back by {old}: upgrade to reach level {} (a newer data format)",
+            "level {level}, held back by {old}: upgrade to reach format version {}",
             self.newest
         )
     }

@@ -312,7 +312,7 @@ fn archives(survey: &NodeSurvey) -> Vec<String> {
     all.sort_by_key(|archive| (archive.id, &archive.name, archive.lag_ms));
     all.dedup_by_key(|archive| (archive.id, archive.name.clone()));
     let line = |it: &ArchiveStatus| match it.revision {
-        0 => format!("archive  {} has no base yet", it.name),
+        0 => format!("archive  {} has no full backup yet", it.name),
         revision => {
             format!("archive  {} has revision {revision}, {} s behind", it.name, it.lag_ms / 1_000)
         }
@@ -447,7 +447,7 @@ fn hashes(answers: &[Answer]) -> String {
         let hash = &status.state_hash;
         *by_index.entry(hash.index).or_default().entry(&hash.hash).or_default() += 1;
     }
-    // The leader of a new cluster is about to found the store, so no data is missing.
+    // The leader of a new cluster is about to bootstrap the store, so no data is missing.
     let has_data = |status: &Status| !status.lacks_store() || status.role == "leader";
     let newest = statuses().max_by_key(|status| (has_data(status), status.applied_index));
     if newest.is_some_and(|status| !has_data(status)) {

@@ -205,7 +205,7 @@ fn in_words(Contender { value, fence, lease, holds, .. }: &Contender) -> String 
     )
 }
 
-/// Prints the fencing number, and holds the lock until a signal arrives or the lock is lost.
+/// Prints the fencing token, and holds the lock until a signal arrives or the lock is lost.
 async fn hold(held: &Held, endings: &mut StopSignals) -> Result<(), Failed> {
     print_line(held.fence())?;
     tokio::select! {

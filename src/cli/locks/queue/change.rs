@@ -121,13 +121,13 @@ fn counted(items: usize) -> String {
     if items == 1 { "1 item".to_owned() } else { format!("{items} items") }
 }
 
-/// The refusal of `retry --all`. The items are probably in the dead queue.
+/// The refusal of `retry --all`. The items are probably in the dead-letter queue.
 async fn no_dead_items(client: &Client, name: &str) -> Result<Failed, Failed> {
     let mut text = format!("the queue \"{}\" has no dead items", escape(name.as_bytes()));
     let dead = format!("{name}{DEAD}");
     if !name.ends_with(DEAD) && client.queue(&dead).counts().await?.dead > 0 {
         text +=
-            &format!(", but its dead queue has: quorate queue retry {} --all", shell_word(&dead));
+            &format!(", but its dead-letter queue has: quorate queue retry {} --all", shell_word(&dead));
     }
     Ok(Failed::new(exit::NO, "not_found", text))
 }

@@ -16,7 +16,7 @@ use crate::cli::shared::output::{Failed, exit, print_line, warn};
 
 pub(crate) use print::item_json;
 
-/// What follows a queue's name in the name of its default dead queue.
+/// What follows a queue's name in the name of its default dead-letter queue.
 const DEAD: &str = "/dead";
 
 /// Runs `quorate queue`.

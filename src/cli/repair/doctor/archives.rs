@@ -27,7 +27,8 @@ fn warning(name: &str, rows: &[&ArchiveStatus]) -> Option<String> {
         )),
         None => rows.iter().all(|it| it.revision == 0).then(|| {
             format!(
-                "the archive {name} has no base of this store yet: does quorate backup follow run?"
+                "the archive {name} has no full backup of this store yet: does quorate backup \
+                 follow run?"
             )
         }),
     }
@@ -51,7 +52,7 @@ mod tests {
         assert_eq!(said(&[(0, Some(100))]), "");
         assert_eq!(said(&[(5, Some(100)), (5, Some(30_000))]), "");
         assert_eq!(said(&[(5, None), (0, None)]), "");
-        assert!(said(&[(0, None)]).contains("has no base"));
+        assert!(said(&[(0, None)]).contains("has no full backup"));
         assert!(said(&[(5, Some(12_000)), (0, None)]).contains("has not reported for 12 s"));
     }
 }

@@ -187,7 +187,7 @@ async fn problems(
     // A state machine that loops or waits for its disk is not a stuck thread, and raises no alarm.
     let hanging = survey.reports().filter(|it| it.not_ready.as_deref() == Some(STATE_HANGS));
     problems.extend(hanging.map(|it| {
-        format!("n{} does not apply entries: check its disk and processor, or restart it", it.node)
+        format!("n{} does not apply entries: check its disk and CPU, or restart it", it.node)
     }));
     problems.extend(different_states(survey, scrapes));
     problems.extend(moves(common, survey).await);

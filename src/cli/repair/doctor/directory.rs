@@ -91,9 +91,9 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     for path in &exposed {
         findings.note(format_args!("access      other users can read {}", path.display()))?;
     }
-    let fine = match mended_by_a_start(&found) {
+    let fine = match repaired_by_a_start(&found) {
         Some(parts) => {
-            &format!("its data is whole, and the next start mends {parts}: check this disk")
+            &format!("its data is whole, and the next start repairs {parts}: check this disk")
         }
         None if exposed.is_empty() => "nothing is wrong with it",
         None => "its data is whole, but not private: the next start corrects that",
@@ -107,7 +107,7 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
 }
 
 /// The parts that have damage which costs nothing.
-fn mended_by_a_start(found: &Examined) -> Option<&'static str> {
+fn repaired_by_a_start(found: &Examined) -> Option<&'static str> {
     let in_log = found.log.as_ref().is_some_and(|log| !log.found().flaws.is_empty());
     let in_checkpoint = found.checkpoint.as_ref().is_ok_and(|it| !it.flipped_bits().is_empty());
     match (in_log, in_checkpoint) {

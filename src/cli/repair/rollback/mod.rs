@@ -145,7 +145,7 @@ impl RollbackCommand<'_> {
         report::result(self.common, (&head, &summary), &written, Some(&saved))
     }
 
-    /// Puts a step in the cluster's timeline. The rollback does not depend on that.
+    /// Puts a step in the cluster's event log. The rollback does not depend on that.
     fn record(&self, head: &Head, step: &str) {
         let what = format!("of {} to {}", head.wanted.shown(), head.source);
         let what: String =
@@ -156,7 +156,7 @@ impl RollbackCommand<'_> {
         let sent =
             HttpNodes::new(self.common).and_then(|mut it| it.change(http::Method::PUT, &query));
         if let Err(failed) = sent {
-            log::debug!("the rollback is not in the timeline: {}", failed.message);
+            log::debug!("the rollback is not in the event log: {}", failed.message);
         }
     }
 }

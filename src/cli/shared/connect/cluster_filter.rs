@@ -130,7 +130,7 @@ impl ClusterFilter {
             warn(self.json, &warning);
         }
         match decision {
-            HelloDecision::Believe => Ok(Ok(())),
+            HelloDecision::Accept => Ok(Ok(())),
             HelloDecision::PassOver(reason) => Ok(Err(reason)),
             HelloDecision::Refuse(failure) => Err(quorate_client::Error::from(failure).into()),
             HelloDecision::Ask(_) => unreachable!("the questions have been asked"),

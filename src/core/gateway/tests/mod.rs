@@ -28,7 +28,7 @@ pub(crate) fn heard() -> Status {
 }
 
 fn stale(way: Way, max_age_ms: Option<u64>, raft: &Status, confirmed: Moment) -> ReadRoute {
-    let node = Freshness { now: NOW, raft, is_founding: false, confirmed };
+    let node = Freshness { now: NOW, raft, is_bootstrapping: false, confirmed };
     way.read_route(false, Consistency::Stale, max_age_ms, &node)
 }
 
@@ -122,7 +122,7 @@ fn the_deepest_write_that_passes_the_check_can_be_decoded() {
 }
 
 #[test]
-fn an_update_cannot_take_the_lease_from_a_place_in_a_line() {
+fn an_update_cannot_take_the_lease_from_a_place_in_a_wait_queue() {
     let key = Bytes::from("lock/job/0123456789abcdef");
     let update =
         |value, lease| WriteOp::Update { key: key.clone(), value, lease, return_previous: false };

@@ -139,7 +139,7 @@ fn each_way_has_its_routes_for_commands_and_renewals() {
 fn a_follower_confirms_a_read_unless_its_way_needs_the_leader_or_the_node_is_unable() {
     use ReadRoute::{Confirmed, Elsewhere, Retried};
     let routes = |raft: Status, has_session| {
-        let node = Freshness { now: NOW, raft: &raft, is_founding: false, confirmed: NOW };
+        let node = Freshness { now: NOW, raft: &raft, is_bootstrapping: false, confirmed: NOW };
         [Way::Native, Way::Http, Way::Tunnel, Way::EtcdGrpc]
             .map(|way| way.read_route(has_session, Consistency::Linearizable, None, &node))
     };

@@ -75,7 +75,7 @@ fn a_node_that_does_not_lead_promises_nothing() {
 }
 
 #[test]
-fn a_leader_of_an_earlier_term_is_not_believed() {
+fn a_leader_of_an_earlier_term_is_not_trusted() {
     let new = Some(Leader { id: NodeId(3), address: String::new() });
     let moved_on = Status { term: 3, leader: new, ..follower(2) };
     let health = assess(&[&leader(&voters(3), &[2, 3]), &moved_on]);

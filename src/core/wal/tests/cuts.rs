@@ -216,8 +216,8 @@ impl Tried {
     }
 
     /// The last mark is written.
-    pub(super) fn vouch(&mut self) {
-        self.wal.as_mut().expect("the power lasts").vouch().unwrap();
+    pub(super) fn mark_durable(&mut self) {
+        self.wal.as_mut().expect("the power lasts").mark_durable().unwrap();
     }
 
     /// Writes and syncs once more, then checks that exactly this state survives a power loss.

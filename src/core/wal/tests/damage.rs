@@ -12,7 +12,7 @@ fn written() -> Tried {
     for step in script() {
         tried.step(&step);
     }
-    tried.vouch();
+    tried.mark_durable();
     tried
 }
 
@@ -65,7 +65,7 @@ fn only_a_last_batch_without_its_mark_may_be_given_up() {
     for step in [Step::Term, Step::Append(3, 40), Step::Sync] {
         log.step(&step);
     }
-    let vouched = log.model.clone();
+    let known_durable = log.model.clone();
     for step in [Step::Term, Step::Append(2, 25), Step::Sync] {
         log.step(&step);
     }
@@ -80,7 +80,7 @@ fn only_a_last_batch_without_its_mark_may_be_given_up() {
                 Ok(found) if found == all => {}
                 Ok(found) => {
                     assert!(all.entries.starts_with(&found.entries), "bit {bit} of {offset}");
-                    assert!(found.entries.starts_with(&vouched.entries), "bit {bit} of {offset}");
+                    assert!(found.entries.starts_with(&known_durable.entries), "bit {bit} of {offset}");
                     given_up += 1;
                 }
                 Err(error) => assert!(is_named(&error), "{error}"),

@@ -17,7 +17,7 @@ mod damage;
 mod failed_sync;
 mod feed;
 mod fetch;
-mod mend;
+mod repair;
 mod model;
 mod salvage;
 mod trim;
@@ -81,7 +81,7 @@ fn many_appends_share_one_write_and_one_sync_and_nothing_staged_costs_none() {
     wal.sync().unwrap();
     let after = fs.counts();
     assert_eq!(after.syncs - before.0.syncs, 1);
-    // The batch, then its sync, then the mark that vouches for it.
+    // The batch, then its sync, then the mark that records it as durable.
     let trace = fs.trace().split_off(before.1);
     assert!(matches!(trace.as_slice(), [Traced::Write(..), Traced::Sync(_), Traced::Write(_, 96)]));
     wal.sync().unwrap();
@@ -90,7 +90,7 @@ fn many_appends_share_one_write_and_one_sync_and_nothing_staged_costs_none() {
 }
 
 #[test]
-fn a_batch_vouches_for_the_one_before_and_a_mark_for_the_last() {
+fn a_batch_records_that_the_one_before_is_durable_and_a_mark_does_so_for_the_last() {
     let fs = MemoryFs::default();
     let roomy = Options { preallocate_bytes: 1 << 16, ..options(1 << 20) };
     let (mut wal, _) = Wal::open(Arc::new(fs.clone()), roomy).unwrap();
@@ -99,8 +99,8 @@ fn a_batch_vouches_for_the_one_before_and_a_mark_for_the_last() {
         wal.append(&[entry(index, 1, 10)]).unwrap();
         wal.make_durable().unwrap();
     }
-    wal.vouch().unwrap();
-    wal.vouch().unwrap();
+    wal.mark_durable().unwrap();
+    wal.mark_durable().unwrap();
     let trace = fs.trace().split_off(before);
     let [Traced::Write(..), Traced::Sync(_), Traced::Write(..), Traced::Sync(_), mark] = &trace[..]
     else {

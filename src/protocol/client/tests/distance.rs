@@ -142,7 +142,7 @@ fn a_silent_leader_is_left_as_soon_as_another_node_names_its_successor() {
 }
 
 #[test]
-fn signs_of_life_and_arriving_bytes_keep_a_client_at_a_slow_node() {
+fn keepalives_and_arriving_bytes_keep_a_client_at_a_slow_node() {
     let mut rig = Rig::greeted(near);
     rig.call(put());
     for step in 0..30 {
@@ -213,7 +213,7 @@ fn a_slow_link_gets_time_for_its_round_trips() {
 }
 
 #[test]
-fn a_client_that_wants_no_relay_still_asks_for_signs_of_life() {
+fn a_client_that_wants_no_relay_still_asks_for_keepalives() {
     let mut rig = Rig::new(|_| {});
     assert_eq!(rig.open(A), Some(Relay::Never));
 }

@@ -317,7 +317,7 @@ fn an_idle_session_pings_every_third_of_its_life() {
     assert_eq!(rig.ids(), [2, 3]);
     rig.reply(3, &Ok(put_ok()));
     rig.after(19_999);
-    assert!(rig.sent.is_empty(), "the write was a sign of life");
+    assert!(rig.sent.is_empty(), "the write served as a keepalive");
     rig.after(1);
     assert_eq!(rig.sent.pop().unwrap().op, Op::Ping);
 }

@@ -29,7 +29,7 @@ struct Rig {
     compacted: bool,
     /// The address of a node that knows no leader and still has all events, even with `compacted`.
     cut_off: &'static str,
-    /// The store's number, or 0 if the nodes know none yet.
+    /// The store id, or 0 if the nodes know none yet.
     store: u64,
     /// Whether nodes refuse `shared_progress`, as those of 0.8.0 do.
     is_old: bool,
@@ -75,7 +75,7 @@ impl Rig {
                 WatcherAction::Began { token, revision } => {
                     assert!(self.tokens.contains(&token) && revision == 10);
                 }
-                WatcherAction::Told { token, events } => {
+                WatcherAction::Deliver { token, events } => {
                     assert_eq!(token, 7);
                     self.told.push(events.revision);
                 }

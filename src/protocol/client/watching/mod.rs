@@ -58,7 +58,7 @@ pub enum WatcherAction {
         revision: u64,
     },
     /// Events of a watch, or its progress.
-    Told {
+    Deliver {
         /// The watch's token.
         token: u64,
         /// The events of one revision; empty for a progress report.
@@ -100,7 +100,7 @@ pub struct Watcher {
     config: Config,
     now: Moment,
     route: Route,
-    line: LinkState,
+    link_state: LinkState,
     /// The address of the current or most recent node.
     address: String,
     watches: BTreeMap<u64, WatchState>,
@@ -119,7 +119,7 @@ pub struct Watcher {
     is_leaving: bool,
     /// Whether the watches ask this node for shared progress reports, which nodes of 0.8.0 refuse.
     may_share_progress: bool,
-    /// The store's number, once a node has reported it.
+    /// The store id, once a node has reported it.
     store: StoreId,
     actions: VecDeque<WatcherAction>,
 }
@@ -136,7 +136,7 @@ impl Watcher {
             silence: config.silence,
             config,
             now,
-            line: LinkState::Idle { until: now },
+            link_state: LinkState::Idle { until: now },
             address: String::new(),
             watches: BTreeMap::new(),
             asked: BTreeMap::new(),
@@ -184,8 +184,8 @@ impl Watcher {
     /// Reports that the connection is established.
     pub fn connected(&mut self, now: Moment) {
         self.hear(now);
-        if self.line == LinkState::Connecting {
-            self.line = LinkState::Greeting;
+        if self.link_state == LinkState::Connecting {
+            self.link_state = LinkState::Greeting;
             let token = self.config.token.clone();
             let client = self.config.client_name.clone();
             self.send(0, &Op::Hello(Hello { session: Some(0), token, client, relay: None }));
@@ -213,7 +213,7 @@ impl Watcher {
 
     /// Handles a binary message from the node.
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
-        if self.line == LinkState::Greeting && !frame.is_empty() {
+        if self.link_state == LinkState::Greeting && !frame.is_empty() {
             let enough = self.config.silence.max(ROUND_TRIPS * now.since(self.heard));
             self.silence = self.silence.min(enough);
         }
@@ -229,7 +229,7 @@ impl Watcher {
     /// Reports that the connection was lost or could not be opened.
     pub fn disconnected(&mut self, now: Moment) {
         self.now = self.now.max(now);
-        if self.line == LinkState::Open {
+        if self.link_state == LinkState::Open {
             self.route.end_search();
         }
         self.lose();
@@ -240,7 +240,7 @@ impl Watcher {
         self.now = self.now.max(now);
         let silence = self.silence;
         let since = |since: Option<Moment>, time| since.is_some_and(|since| since + time <= now);
-        match self.line {
+        match self.link_state {
             LinkState::Idle { .. } => {}
             LinkState::Connecting | LinkState::Greeting if self.heard + silence <= now => {
                 self.depart();
@@ -260,7 +260,7 @@ impl Watcher {
     /// When [`Watcher::tick`] is due, if nothing else happens before.
     #[must_use]
     pub fn wake_at(&self) -> Option<Moment> {
-        match self.line {
+        match self.link_state {
             LinkState::Idle { until } => (!self.watches.is_empty()).then_some(until),
             LinkState::Connecting | LinkState::Greeting => Some(self.heard + self.silence),
             LinkState::Open => Some(self.probed.unwrap_or(self.heard) + self.silence),
@@ -277,7 +277,7 @@ impl Watcher {
             self.watch();
         }
         while let Some(action) = self.actions.pop_front() {
-            let WatcherAction::Told { token, events } = &action else { return Some(action) };
+            let WatcherAction::Deliver { token, events } = &action else { return Some(action) };
             let Some(followed) = self.watches.get_mut(token) else { continue };
             if followed.accept_events(self.now, events) {
                 return Some(action);
@@ -287,9 +287,9 @@ impl Watcher {
     }
 
     fn connect(&mut self) {
-        match self.line {
+        match self.link_state {
             LinkState::Idle { until } if until <= self.now && !self.watches.is_empty() => {
-                self.line = LinkState::Connecting;
+                self.link_state = LinkState::Connecting;
                 self.heard = self.now;
                 let address = self.route.next();
                 self.address.clone_from(&address);
@@ -307,7 +307,7 @@ impl Watcher {
 
     /// Requests all unpaused watches that are not yet registered on this connection.
     fn watch(&mut self) {
-        if self.line != LinkState::Open || self.is_leaving {
+        if self.link_state != LinkState::Open || self.is_leaving {
             return;
         }
         let mut out = BytesMut::new();
@@ -330,7 +330,7 @@ impl Watcher {
             return;
         };
         self.asked.remove(&id);
-        if self.line == LinkState::Open {
+        if self.link_state == LinkState::Open {
             let own = self.next_id;
             self.next_id += 1;
             self.send(own, &Op::Watch(WatchOp::End(id)));
@@ -371,7 +371,7 @@ impl Watcher {
     }
 
     fn lose(&mut self) {
-        self.line = LinkState::Idle { until: self.now + self.route.pause(&self.config) };
+        self.link_state = LinkState::Idle { until: self.now + self.route.pause(&self.config) };
         self.asked.clear();
         self.probed = None;
         self.blind = None;
@@ -384,11 +384,11 @@ impl Watcher {
     }
 
     fn reply(&mut self, RawReply { id, result, event }: RawReply) {
-        match self.line {
+        match self.link_state {
             LinkState::Idle { .. } | LinkState::Connecting => {}
             LinkState::Greeting => match result {
                 Ok(ok) if id == 0 => {
-                    self.line = LinkState::Open;
+                    self.link_state = LinkState::Open;
                     if self.meet(store_of_reply(&ok)) {
                         self.ask(Asked::Members, &Op::Members);
                     }
@@ -447,7 +447,7 @@ impl Watcher {
         if let Some(followed) = self.watches.get_mut(&token) {
             followed.refusals = Refusals::default();
         }
-        self.actions.push_back(WatcherAction::Told { token, events });
+        self.actions.push_back(WatcherAction::Deliver { token, events });
     }
 
     /// Why a node last refused a watch that is still being tried.

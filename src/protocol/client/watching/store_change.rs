@@ -2,7 +2,7 @@
 //! the same addresses, revisions mean something else, so resuming could miss events. The watch ends
 //! with an error instead.
 //!
-//! Nodes report their store's number. Once the client knows a number, it leaves nodes that have
+//! Nodes report their store id. Once the client knows an id, it leaves nodes that have
 //! none: they have no state yet, or their store is about to get its number.
 
 use super::{Watcher, WatcherAction};

@@ -240,7 +240,7 @@ pub enum Relay {
     Unreachable(NodeId),
     /// Whenever the follower can.
     Always,
-    /// Never: the client only wants signs of life. This is sent as `signs`.
+    /// Never: the client only wants keepalives. This is sent as `signs`.
     Never,
 }
 
@@ -543,7 +543,7 @@ pub struct Welcome {
     pub version: String,
     /// The node's limits.
     pub limits: Limits,
-    /// The store's unique number, or 0 if the node does not report one.
+    /// The store id, or 0 if the node does not report one.
     pub store: u64,
     /// For a resumed session, a request id above all ids executed in it. Otherwise 0.
     pub next_id: u64,

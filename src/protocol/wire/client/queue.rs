@@ -112,7 +112,7 @@ impl QueueOp {
     pub fn destination(&self) -> Option<String> {
         match &self.action {
             QueueAction::Take { retries, .. } | QueueAction::GiveBack { retries, .. } => {
-                retries.max_attempts.map(|_| retries.dead_queue(&self.queue))
+                retries.max_attempts.map(|_| retries.dead_letter_queue(&self.queue))
             }
             QueueAction::Retry { to, .. } => to.clone(),
             QueueAction::Put { .. }
@@ -143,12 +143,12 @@ impl From<QueueOp> for Op {
 }
 
 impl Retries {
-    /// What follows a queue's name in the name of its default dead queue.
+    /// What follows a queue's name in the name of its default dead-letter queue.
     pub const DEAD_SUFFIX: &str = "/dead";
 
     /// The name of the queue for the dead items of `queue`.
     #[must_use]
-    pub fn dead_queue(&self, queue: &str) -> String {
+    pub fn dead_letter_queue(&self, queue: &str) -> String {
         self.dead.clone().unwrap_or_else(|| [queue, Self::DEAD_SUFFIX].concat())
     }
 

@@ -42,7 +42,8 @@ pub enum QueuePart {
 }
 
 impl<'a> QueueKey<'a> {
-    /// By how many bytes a key can be longer than its queue's name, also in the default dead queue.
+    /// By how many bytes a key can be longer than its queue's name, also in the default dead-letter
+    /// queue.
     pub const MOST_ADDED_BYTES: usize = "queue//dead//due-".len() + NUMBER_DIGITS + DUE_DIGITS;
     /// The latest time that a key can hold.
     pub const LATEST_MS: u64 = 999_999_999_999_999;

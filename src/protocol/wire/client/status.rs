@@ -168,7 +168,7 @@ pub struct Status {
     pub state_hash: StateHash,
     /// The followers. Only the leader reports them.
     pub peers: Vec<PeerStatus>,
-    /// The store's number, or 0 if unknown.
+    /// The store id, or 0 if unknown.
     pub store: u64,
     /// The members according to the node's log.
     pub members: Vec<MemberInfo>,
@@ -328,7 +328,7 @@ pub struct OtherStore {
     pub id: NodeId,
     /// Its peer address, if known.
     pub peer: String,
-    /// Its store's number.
+    /// Its store id.
     pub store: u64,
 }
 

@@ -16,13 +16,13 @@ pub enum Wait {
         place: Bytes,
         /// The revision that created the key.
         fence: u64,
-        /// The number of slots that the first in line must have; 0 for any.
+        /// The number of slots that the first in the wait queue must have; 0 for any.
         slots: u64,
     },
 }
 
 impl Wait {
-    /// The prefix of the keys of the queue or the line.
+    /// The prefix of the keys of the work queue or the wait queue.
     #[must_use]
     pub fn folder(&self) -> Bytes {
         match self {

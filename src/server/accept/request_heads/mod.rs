@@ -296,9 +296,9 @@ fn judge_head(input: &[u8]) -> Verdict {
     let needs_length =
         declared.is_none() && request.version == Some(0) && request.method == Some("POST");
     let has_odd_path = request.path.unwrap_or_default().bytes().any(is_refused);
-    let has_vain_offer = (offers_upgrade || offers_websocket) && !is_handshake;
-    if has_vain_offer || needs_length || has_odd_path || has_odd_host || types > 1 {
-        let head = rewrite(&request, has_vain_offer, needs_length);
+    let has_unused_offer = (offers_upgrade || offers_websocket) && !is_handshake;
+    if has_unused_offer || needs_length || has_odd_path || has_odd_host || types > 1 {
+        let head = rewrite(&request, has_unused_offer, needs_length);
         let head = head.expect("writing to memory cannot fail").into();
         return Verdict::Rewritten { length, head, body };
     }

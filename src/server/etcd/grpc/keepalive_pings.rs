@@ -26,7 +26,7 @@ impl KeepalivePings {
         liveness
     }
 
-    /// Notes a sign of life other than the answer to a ping.
+    /// Notes any activity other than the answer to a ping.
     pub(super) fn heard(&mut self) {
         self.was_heard = true;
     }

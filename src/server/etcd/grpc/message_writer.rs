@@ -71,7 +71,8 @@ impl<'a> Responses<'a> {
         Ok(self.stream.insert(stream))
     }
 
-    /// Sends a message. A long one goes in pieces, and waits in line before the first is encoded.
+    /// Sends a message. A long one goes in pieces, and waits in a queue before the first is
+    /// encoded.
     pub(super) async fn send(
         &mut self,
         mut message: ChargedAnswer,
@@ -127,11 +128,11 @@ impl<'a> Responses<'a> {
     /// client reads no piece of any message for that long.
     pub(super) async fn turn(&mut self, max_wait: Option<Duration>) -> Result<(), Error> {
         let backlog = self.backlog;
-        if backlog.has_room_for_events() && backlog.line.try_lock().is_ok() {
+        if backlog.has_room_for_events() && backlog.wait_queue.try_lock().is_ok() {
             return Ok(());
         }
         let turn = Box::pin(async {
-            while !self.wait_in_line().await? {
+            while !self.wait_in_queue().await? {
                 self.room().await?;
             }
             backlog.progress.made();
@@ -142,9 +143,9 @@ impl<'a> Responses<'a> {
     }
 
     /// Returns whether it is the stream's turn. If not, it has left the queue for lack of a window.
-    async fn wait_in_line(&mut self) -> Result<bool, Error> {
+    async fn wait_in_queue(&mut self) -> Result<bool, Error> {
         let backlog = self.backlog;
-        let _first = self.unless_canceled(backlog.line.lock().map(Ok)).await?;
+        let _first = self.unless_canceled(backlog.wait_queue.lock().map(Ok)).await?;
         while !backlog.has_room_for_events() {
             if !backlog.is_flushed() {
                 self.unless_canceled(backlog.flushed().map(Ok)).await?;

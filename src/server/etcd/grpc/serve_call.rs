@@ -211,7 +211,8 @@ impl Exchange<'_> {
         }
         self.stop_timer(None);
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
-            // Events wait in line however short they are, because a connection may have many watches.
+            // Events wait in a queue however short they are, because a connection may have many
+            // watches.
             if method.waits && message.is_encoded() {
                 self.responses.turn(None).await?;
             }

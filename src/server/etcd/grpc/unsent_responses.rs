@@ -33,7 +33,7 @@ pub(super) struct UnsentResponses {
     is_flushed: Cell<bool>,
     flushed: Notify,
     /// The streams that wait to encode events. The first one holds the lock.
-    pub(super) line: Mutex<()>,
+    pub(super) wait_queue: Mutex<()>,
     /// When the client last read a piece of a long response.
     pub(super) progress: StreamTimeouts,
 }
@@ -53,7 +53,7 @@ impl UnsentResponses {
             stalled_bytes: Cell::new(0),
             is_flushed: Cell::new(true),
             flushed: Notify::new(),
-            line: Mutex::new(()),
+            wait_queue: Mutex::new(()),
             progress: StreamTimeouts::new(),
         })
     }
@@ -101,7 +101,7 @@ impl UnsentResponses {
 
     /// Whether a stream may be waiting in [`Self::flushed`].
     pub(super) fn awaits_flush(&self) -> bool {
-        !self.is_flushed() && self.line.try_lock().is_err()
+        !self.is_flushed() && self.wait_queue.try_lock().is_err()
     }
 
     /// Counts a message in the metrics.

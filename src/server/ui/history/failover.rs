@@ -10,7 +10,7 @@ use quorate_actors::events::describe::{duration, names};
 
 /// The most failovers that are described.
 const NEWEST: usize = 60;
-/// Events within this many microseconds of the last sign of life count as simultaneous with it.
+/// Events within this many microseconds of the last message count as simultaneous with it.
 const AT_ONCE: u64 = 400_000;
 /// How long a busy machine may take to close the connections of a process, in microseconds.
 const CLOSING: u64 = 1_500_000;

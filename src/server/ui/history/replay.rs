@@ -81,7 +81,7 @@ pub(super) fn steps(timeline: &Timeline, failover: &Failover) -> Vec<Step> {
     steps
 }
 
-/// The step for the old leader's last sign of life.
+/// The step for the old leader's last message.
 fn opening(failover: &Failover) -> Option<Step> {
     let other = failover.old?.leader;
     let what = EventKind::LastHeard;

@@ -67,7 +67,7 @@ fn the_replay_shows_only_the_last_failover() {
     assert_eq!(
         sentences(&replay),
         [
-            "The last sign of life from the leader, n1.",
+            "The last message from the leader, n1.",
             "n2 and n3 have lost the connection from n1.",
             "n2 hears no leader, and asks who would vote for it.",
             "n3 would vote for n2.",

@@ -5,7 +5,7 @@ import { cutOf, faultSigns, isStopped } from "./faults.js";
 import { behind, recordGrowth } from "./lag.js";
 import { drawRing, messagesOf } from "./ring.js";
 import { drawRecentHistory } from "./recent-history.js";
-import { drawFacts } from "./timeline.js";
+import { drawFacts } from "./event-log.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
 /** @typedef {import("./main.js").Member} Member */

@@ -51,7 +51,7 @@ export class EditableText {
 
   /** @param {string} typed */
   #asJson(typed) {
-    // Without its lines, broken JSON would be hard to mend.
+    // Without its lines, broken JSON would be hard to fix.
     return isJson(typed) ? new JsonLayout(this.stored.trim()).apply(typed.trim()) : typed;
   }
 }

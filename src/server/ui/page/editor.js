@@ -253,7 +253,7 @@ export class Editor {
         "div",
         { class: "keybar question" },
         element("span", { role: "alert" }, `Nothing was written. ${words}`),
-        this.#upload ? "" : button("Show the place", show),
+        this.#upload ? "" : button("Show the position", show),
         button("Write anyway", write),
       ),
     );

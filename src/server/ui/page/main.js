@@ -20,7 +20,7 @@ import { showPrometheus } from "./prometheus.js";
 import { currentView } from "./router.js";
 import { drawEvents } from "./recent-history.js";
 import { drawMetrics } from "./tables.js";
-import { timelineSource } from "./timeline.js";
+import { eventLogSource } from "./event-log.js";
 import { askForToken, knownRights, loadRights, offerToken } from "./token.js";
 
 /**
@@ -76,7 +76,7 @@ const nodes = new Nodes({
 });
 const keys = new Keys(scene, nodes);
 const play = new Play(part("play"), scene, nodes, draw);
-const timeline = new PagedList(nodes, timelineSource(nodes), draw);
+const eventLog = new PagedList(nodes, eventLogSource(nodes), draw);
 
 /**
  * The views that are drawn anew with each change. `update` fetches what the scene does not have.
@@ -89,7 +89,7 @@ const DRAWN = {
   members: new Members(scene, nodes, play.remote),
   held: new Held(nodes, draw),
   metrics: { draw: () => drawMetrics(scene) },
-  events: { draw: () => drawEvents(scene, timeline.draw()), update: () => timeline.update() },
+  events: { draw: () => drawEvents(scene, eventLog.draw()), update: () => eventLog.update() },
 };
 
 /** Drops the previous node's state, because the next node's first update deletes no fields. */

@@ -86,14 +86,14 @@ export function drawRecentHistory(scene) {
   );
 }
 
-/** The Events view. @param {Scene} scene @param {Element} timeline */
-export function drawEvents(scene, timeline) {
+/** The Events view. @param {Scene} scene @param {Element} eventLog */
+export function drawEvents(scene, eventLog) {
   const rows = historyRows();
   return element(
     "div",
     { class: "story" },
     drawBands(scene.story && remembered()),
-    timeline,
+    eventLog,
     element("h2", {}, "Raft", element("small", {}, RAFT_NOTE)),
     drawList(rows),
   );

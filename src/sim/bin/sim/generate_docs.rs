@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use quorate_sim::invariants;
 use quorate_sim::ledger::{Hunt, Torture};
 
-use crate::ledger::{Campaign, Ledger, project, read};
+use crate::ledger::{SeedBatch, Ledger, project, read};
 use crate::mutant_score::Score;
 
 /// A generated part of a page: its name and its text.
@@ -38,7 +38,7 @@ fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
     let proof = format!("{}\n{}", proof(ledger), score.headline());
     let commits = format!(
         "The runs are of commit {}, and the random bugs of commit {}.",
-        newest(ledger).next().map_or("none", |campaign| &campaign.commit),
+        newest(ledger).next().map_or("none", |batch| &batch.commit),
         score.commit(),
     );
     let reliability =
@@ -63,14 +63,14 @@ fn replaced(page: &str, parts: &[Part]) -> Result<String, &'static str> {
     Ok(page)
 }
 
-/// The campaigns of the newest commit.
-fn newest(ledger: &Ledger) -> impl Iterator<Item = &Campaign> {
-    let commit = ledger.campaigns.last().map(|campaign| &campaign.commit);
-    ledger.campaigns.iter().filter(move |campaign| Some(&campaign.commit) == commit)
+/// The batches of the newest commit.
+fn newest(ledger: &Ledger) -> impl Iterator<Item = &SeedBatch> {
+    let commit = ledger.campaigns.last().map(|batch| &batch.commit);
+    ledger.campaigns.iter().filter(move |batch| Some(&batch.commit) == commit)
 }
 
-fn fault_count(campaign: &Campaign) -> u64 {
-    campaign.faults.values().sum()
+fn fault_count(batch: &SeedBatch) -> u64 {
+    batch.faults.values().sum()
 }
 
 /// Formats a number with thousands separators.
@@ -87,15 +87,15 @@ fn grouped(number: u64) -> String {
 }
 
 fn proof(ledger: &Ledger) -> String {
-    let sum = |of: fn(&Campaign) -> u64| newest(ledger).map(of).sum::<u64>();
-    let violations = match sum(|campaign| campaign.violations) {
+    let sum = |of: fn(&SeedBatch) -> u64| newest(ledger).map(of).sum::<u64>();
+    let violations = match sum(|batch| batch.violations) {
         1 => String::from("1 violation"),
         count => format!("{count} violations"),
     };
     format!(
         "**{} runs, {} simulated cluster-hours, {} faults: {violations}.**",
-        grouped(sum(|campaign| campaign.runs)),
-        grouped(sum(|campaign| campaign.virtual_ms) / 3_600_000),
+        grouped(sum(|batch| batch.runs)),
+        grouped(sum(|batch| batch.virtual_ms) / 3_600_000),
         grouped(sum(fault_count)),
     )
 }

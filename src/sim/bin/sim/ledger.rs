@@ -1,9 +1,9 @@
-//! Reads and writes the ledger, `docs/design/reliability.json`, which records the results of campaigns.
+//! Reads and writes the ledger, `docs/design/reliability.json`, which records the results of batches.
 
 use std::path::PathBuf;
 use std::process::Command;
 
-pub(crate) use quorate_sim::ledger::{Campaign, Ledger};
+pub(crate) use quorate_sim::ledger::{SeedBatch, Ledger};
 
 /// Resolves a path relative to the repository root.
 pub(crate) fn project(path: &str) -> PathBuf {
@@ -35,7 +35,7 @@ const SIMULATED: [&str; 7] =
     ["src/sync", "src/protocol", "src/raft", "src/state", "src/core", "src/etcd", "src/sim"];
 
 /// The last commit that changed the simulated code, followed by `+` if that has uncommitted changes.
-/// So a campaign still counts after a commit that changes only other files, such as the ledger.
+/// So a batch still counts after a commit that changes only other files, such as the ledger.
 pub(crate) fn commit() -> String {
     let git = |args: &[&str]| {
         let mut command = Command::new("git");

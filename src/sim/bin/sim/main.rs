@@ -3,7 +3,7 @@
 //! ```text
 //! sim --seed 42                 replay one seed and print what happened
 //! sim --plan FILE               run a plan from a file
-//! sim --seeds 1000              run a campaign on all cores
+//! sim --seeds 1000              run a batch on all cores
 //! sim --minutes 10 --ledger     run for ten minutes and add the result to docs/design/reliability.json
 //! sim --page                    regenerate the figures in the docs and the README
 //! sim --only users --seeds 500  run one small simulation; with --seed, replay a seed of it
@@ -24,7 +24,7 @@ use clap::Parser;
 use quorate_sim::plan::{Plan, Theme, Wish};
 use quorate_sim::small::Small;
 
-mod campaign;
+mod seed_batch;
 mod generate_docs;
 mod ledger;
 mod mutant_score;
@@ -46,19 +46,19 @@ struct Args {
     /// Run a plan from a file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "minutes"])]
     plan: Option<PathBuf>,
-    /// Run a campaign of N seeds
+    /// Run a batch of N seeds
     #[arg(long, value_name = "N")]
     seeds: Option<u64>,
-    /// Run a campaign for N minutes
+    /// Run a batch for N minutes
     #[arg(long, value_name = "N")]
     minutes: Option<u64>,
     /// Run only this small simulation, with its own seeds
     #[arg(long, value_name = "NAME", conflicts_with_all = ["plan", "theme", "ledger", "nodes", "run_ms"])]
     only: Option<Small>,
-    /// Run only the small simulations of a campaign
+    /// Run only the small simulations of a batch
     #[arg(long, conflicts_with_all = ["seed", "plan", "only", "theme", "ledger"])]
     small: bool,
-    /// The campaign's first seed
+    /// The batch's first seed
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
     /// Run only the seeds that have this theme
@@ -73,10 +73,10 @@ struct Args {
     /// The number of threads (default: one per core)
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
-    /// Run every n-th seed of a campaign twice and compare
+    /// Run every n-th seed of a batch twice and compare
     #[arg(long, value_name = "N", default_value_t = 20)]
     twice_every: u64,
-    /// Add the campaign to docs/design/reliability.json
+    /// Add the batch to docs/design/reliability.json
     #[arg(long)]
     ledger: bool,
     /// Write the generated parts of README.md, docs/design/reliability.md and src/sim/README.md
@@ -133,7 +133,7 @@ fn main() -> ExitCode {
         return replay::replay_file(path, &args);
     }
     if args.seeds.is_some() || args.minutes.is_some() {
-        return campaign::campaign(&args);
+        return seed_batch::run_batch(&args);
     }
     if args.page {
         return generate_docs::write();

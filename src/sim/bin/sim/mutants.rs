@@ -133,7 +133,7 @@ impl Hunt<'_> {
         Some(MutantResult { mutant, sentence, seed, by, commit: self.commit.to_owned() })
     }
 
-    /// Whether a saved plan finds the bug. If it does not, prints how to mend it.
+    /// Whether a saved plan finds the bug. If it does not, prints how to repair it.
     fn check_plan(&self, saved: &Saved) -> bool {
         let Saved { name, bug, claim, plan } = saved;
         let finds = |seed: &u64| {

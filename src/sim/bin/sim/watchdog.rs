@@ -1,5 +1,5 @@
 //! Ends the program if a run never ends, and names the run. An endless loop in the code under test
-//! would otherwise block a campaign or a hunt without any message.
+//! would otherwise block a batch or a hunt without any message.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;

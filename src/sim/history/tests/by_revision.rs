@@ -47,15 +47,15 @@ fn call(invoked: u64, op: Op, outcome: Option<Outcome>) -> Operation {
 fn put_both() -> Operation {
     let op = Transaction { success: vec![put("a"), put("b")], ..Transaction::default() };
     let results = vec![Success::Put { revision: 2, index: 0, previous: None }; 2];
-    let told = Success::Transaction { revision: 2, index: 0, succeeded: true, results };
-    call(0, Op::Transaction(op), Some(Outcome::Done(told)))
+    let reported = Success::Transaction { revision: 2, index: 0, succeeded: true, results };
+    call(0, Op::Transaction(op), Some(Outcome::Done(reported)))
 }
 
 fn range(invoked: u64, revision: u64, keys: &[&'static str]) -> Operation {
     let entries = keys.iter().map(|key| entry(key, 2)).collect();
-    let told =
+    let reported =
         Success::Range { revision, index: 0, entries, count: keys.len() as u64, more: false };
-    call(invoked, Op::Range(Range::of(KeyRange::all())), Some(Outcome::Done(told)))
+    call(invoked, Op::Range(Range::of(KeyRange::all())), Some(Outcome::Done(reported)))
 }
 
 /// The rule that is broken if these calls and changes follow [`put_both`].

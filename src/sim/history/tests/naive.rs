@@ -14,7 +14,7 @@ fn has_order(left: &[&Operation], state: &State) -> bool {
         let mut rest = left.to_vec();
         let operation = rest.remove(at);
         let after = match operation.execution() {
-            Execution::Done(told) => model::step(&operation.op, told, state, Span::ANY),
+            Execution::Done(reported) => model::step(&operation.op, reported, state, Span::ANY),
             Execution::Maybe => {
                 Some(model::effect(&operation.op, None, state).apply(state, Span::ANY))
             }
@@ -41,7 +41,7 @@ fn operation() -> impl Strategy<Value = Operation> {
             version: number,
             lease: 0,
         };
-        let (op, told) = match kind {
+        let (op, reported) = match kind {
             0 => (put(value), Success::Put { revision, index, previous: None }),
             1 => (append(value), Success::Append { revision, index, length: number }),
             2 => {
@@ -50,13 +50,13 @@ fn operation() -> impl Strategy<Value = Operation> {
             }
             3 => (get(), Success::Get { revision, index, entry: yes.then_some(entry) }),
             _ => {
-                let told =
+                let reported =
                     Success::CompareAndSwap { revision, index, swapped: yes, entry: Some(entry) };
-                (swap(holds("a"), Some(value)), told)
+                (swap(holds("a"), Some(value)), reported)
             }
         };
         let outcome =
-            if execution == 0 && op.is_write() { None } else { Some(Outcome::Done(told)) };
+            if execution == 0 && op.is_write() { None } else { Some(Outcome::Done(reported)) };
         Operation { client: 1, invoked, ended: Some(invoked + length), op, outcome }
     })
 }

@@ -106,8 +106,8 @@ fn run(steps: &[Step]) -> Run {
 /// Falsifies one answer with the method numbered `lie`; `None` if that method does not apply.
 fn falsify(run: &mut Run, operation: usize, lie: u8) -> Option<()> {
     let outcome = run.history[operation].outcome.as_mut()?;
-    let Outcome::Done(told) = outcome else { return None };
-    match (lie, told) {
+    let Outcome::Done(reported) = outcome else { return None };
+    match (lie, reported) {
         (0, Success::Put { revision, .. } | Success::Get { revision, .. }) => *revision += 1,
         (1, Success::Append { length, .. }) => *length += 1,
         (1, Success::Increment { number, .. }) => *number += 1,
@@ -196,11 +196,11 @@ proptest! {
         let mut run = run(&steps);
         prop_assume!(!run.log.is_empty());
         let write = write.index(run.log.len());
-        let told = run.history.iter().find(|operation| {
-            let Execution::Done(told) = operation.execution() else { return false };
-            operation.op.is_write() && told.place().is_some_and(|(_, index)| index == run.log[write].index)
+        let reported = run.history.iter().find(|operation| {
+            let Execution::Done(reported) = operation.execution() else { return false };
+            operation.op.is_write() && reported.place().is_some_and(|(_, index)| index == run.log[write].index)
         });
-        prop_assume!(told.is_some());
+        prop_assume!(reported.is_some());
         if is_lost {
             run.log.remove(write);
         } else {

@@ -101,11 +101,11 @@ impl Clients {
         let is_stranger = end.strangers.conns.contains(&conn);
         let address = if end.strangers.twins.contains(&conn) { LEARNED } else { GIVEN };
         let mut decision = end.strangers.check.judge(address, &reply);
-        if decision == HelloDecision::Believe {
+        if decision == HelloDecision::Accept {
             decision = end.strangers.check.judge_store(address, &reply);
         }
         let session = self.session_of(client);
-        if decision == HelloDecision::Believe {
+        if decision == HelloDecision::Accept {
             self.hand_to_client(cluster, conn, frame);
         } else {
             cluster.observer.sometimes(Sometimes::OtherClusterPassedOver);

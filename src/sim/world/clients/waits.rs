@@ -1,4 +1,5 @@
-//! Clients that wait: for an item after an empty take, and for their turn after joining a lock's line.
+//! Clients that wait: for an item after an empty take, and for their turn after joining a lock's
+//! wait queue.
 
 use quorate_protocol::client::Outcome;
 use quorate_protocol::types::{Moment, NodeId};
@@ -19,7 +20,7 @@ const MOST_WAITS: usize = 3;
 pub(crate) struct Waiting {
     pub(crate) wait: Wait,
     /// What the client has heard last.
-    pub(crate) told: WaitState,
+    pub(crate) reported: WaitState,
 }
 
 /// The wait that follows a call.
@@ -56,7 +57,7 @@ impl Clients {
             client.session.end_wait(now, oldest);
         }
         let token = client.session.wait(now, wait.clone());
-        client.waits.insert(token, Waiting { wait, told: WaitState::Waiting });
+        client.waits.insert(token, Waiting { wait, reported: WaitState::Waiting });
     }
 
     /// A client hears of a wait. It mostly takes the item, or releases the lock, at once.
@@ -71,22 +72,22 @@ impl Clients {
         let Some(Waiting { wait, .. }) = client.waits.remove(&token) else {
             return cluster.observer.violated("I61", format!("client {id} hears of an ended wait"));
         };
-        let told = match result {
-            Ok(told) => told,
+        let reported = match result {
+            Ok(reported) => reported,
             Err(failure) if failure.code == ErrorCode::Unauthenticated => return,
             Err(failure) => {
                 return cluster.observer.violated("L8", format!("{wait:?} ends with {failure:?}"));
             }
         };
-        let next = match (&wait, told) {
+        let next = match (&wait, reported) {
             (Wait::Item { queue }, WaitState::Ready) => Some(client.habits.take(queue)),
             (Wait::Turn { place, .. }, WaitState::Turn) => {
                 Some(Op::Delete(Delete { key: place.clone(), return_previous: false }))
             }
             _ => None,
         };
-        if !told.is_final() {
-            client.waits.insert(token, Waiting { wait, told });
+        if !reported.is_final() {
+            client.waits.insert(token, Waiting { wait, reported });
         }
         let acts =
             !cluster.calm && Chance::stream(cluster.plan.seed, "woken", id, token).percent(60);

@@ -40,7 +40,7 @@ pub(crate) struct Watching {
 struct Followed {
     watch: Watch,
     /// The revision up to which all events were received; `None` before the watch begins.
-    told: Option<u64>,
+    reported: Option<u64>,
     /// If the client's queue is full, the time at which it has room again.
     room_at: Option<u64>,
     /// The connection that it began on.
@@ -94,7 +94,7 @@ impl Clients {
         self.prefer_quiet_keys(cluster, &mut watch, token);
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         watching.watcher.follow(Moment(now), token, watch.clone().into());
-        let followed = Followed { watch: watch.clone(), told: None, room_at: None, begun_on: 0 };
+        let followed = Followed { watch: watch.clone(), reported: None, room_at: None, begun_on: 0 };
         watching.watches.insert(token, followed);
         cluster.observer.tell(now, &Fact::Watched { client: id, token, watch: &watch });
     }
@@ -103,14 +103,14 @@ impl Clients {
     /// the new store's invariants. They must receive all events of the new store.
     pub(crate) fn tell_what_fits_any_store(&mut self, cluster: &mut Cluster) {
         for (client, watching) in &self.watchers {
-            for (token, Followed { watch, told, .. }) in &watching.watches {
-                if *told > Some(EMPTY) {
+            for (token, Followed { watch, reported, .. }) in &watching.watches {
+                if *reported > Some(EMPTY) {
                     continue;
                 }
                 let client = *client;
                 let token = *token;
                 cluster.observer.tell(cluster.now, &Fact::Watched { client, token, watch });
-                if let Some(revision) = *told {
+                if let Some(revision) = *reported {
                     cluster
                         .observer
                         .tell(cluster.now, &Fact::WatchBegan { client, token, revision });
@@ -147,7 +147,7 @@ impl Clients {
                 WatcherAction::Began { token, revision } => {
                     self.began(cluster, id, token, revision);
                 }
-                WatcherAction::Told { token, events } => {
+                WatcherAction::Deliver { token, events } => {
                     self.on_watch_events(cluster, id, token, &events);
                 }
                 WatcherAction::Ended { token, failure } => self.ended(cluster, id, token, &failure),
@@ -164,7 +164,7 @@ impl Clients {
         let followed = self.watchers.get_mut(&id).and_then(|it| it.watches.get_mut(&token));
         let Some(followed) = followed else { return };
         let from = followed.watch.from_revision;
-        followed.told = Some(if from == 0 { revision } else { from - 1 });
+        followed.reported = Some(if from == 0 { revision } else { from - 1 });
         followed.begun_on = conn;
         cluster.observer.tell(cluster.now, &Fact::WatchBegan { client: id, token, revision });
     }
@@ -180,7 +180,7 @@ impl Clients {
             followed.room_at = Some(now + watching.chance.below(1_000_000));
             return;
         }
-        followed.told = Some(events.revision);
+        followed.reported = Some(events.revision);
         if !events.events.is_empty() && followed.begun_on != conn {
             cluster.observer.sometimes(Sometimes::WatchWentOnElsewhere);
         }
@@ -203,7 +203,7 @@ impl Clients {
 
     /// Describes a watch that has not received all events, if any. A watch is excused if its node
     /// cannot detect being cut off, for example because it can still receive from the leader.
-    pub(crate) fn untold(&self, cluster: &Cluster, core: &[NodeId]) -> Option<String> {
+    pub(crate) fn undelivered(&self, cluster: &Cluster, core: &[NodeId]) -> Option<String> {
         let oracle = &cluster.observer.known().oracle;
         for (id, watching) in &self.watchers {
             let conn = self.ends.get(id).and_then(|end| end.conn);
@@ -212,11 +212,11 @@ impl Clients {
             if node.as_ref().is_some_and(is_blind) {
                 continue;
             }
-            for (token, Followed { watch, told, .. }) in &watching.watches {
-                let Some(told) = told else {
+            for (token, Followed { watch, reported, .. }) in &watching.watches {
+                let Some(reported) = reported else {
                     return Some(format!("watch {token} of client {id} has not begun"));
                 };
-                if let Some(change) = oracle.to_tell(watch, *told).next() {
+                if let Some(change) = oracle.to_tell(watch, *reported).next() {
                     let at = change.revision;
                     return Some(format!("watch {token} of client {id} did not get revision {at}"));
                 }

@@ -125,7 +125,7 @@ impl Cluster {
         let mut scrub = wal::Scrub::new(fs, identity);
         loop {
             match scrub.step(fs) {
-                ScrubStep::Doubt(place) => process.wal.mend(place)?,
+                ScrubStep::Doubt(place) => process.wal.repair(place)?,
                 ScrubStep::Part | ScrubStep::Opened(_) => {}
                 ScrubStep::End => break,
             }
@@ -244,8 +244,8 @@ impl Cluster {
         self.server().publish(id);
     }
 
-    /// What a node still has to mend, if anything.
-    pub(crate) fn unmended(&self, id: NodeId) -> Option<&'static str> {
+    /// What a node still has to repair, if anything.
+    pub(crate) fn unrepaired(&self, id: NodeId) -> Option<&'static str> {
         let machine = self.machine(id);
         let process = machine.process.as_ref()?;
         if process.shared.comparison.trust() != Trust::Full || process.damage.flip.is_some() {

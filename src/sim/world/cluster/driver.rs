@@ -259,14 +259,14 @@ impl Cluster {
         }
         self.feed(id, raft::Input::Persisted { seq });
         self.begin_sync(id);
-        self.vouch(id);
+        self.mark_durable(id);
     }
 
     /// If no other write is pending, writes the mark that says the last synced batch is durable.
-    fn vouch(&mut self, id: NodeId) {
+    fn mark_durable(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         if process.syncing.is_empty()
-            && let Err(error) = process.wal.vouch()
+            && let Err(error) = process.wal.mark_durable()
         {
             self.disk_failed(id, &error);
         }

@@ -129,7 +129,7 @@ impl Machine {
     pub(crate) fn new(plan: &Plan, id: NodeId) -> Self {
         let place = usize::try_from(id.0 - 1).unwrap_or(usize::MAX);
         let rate = plan.clock_rates.get(place).copied().unwrap_or(1_000_000);
-        let founds = id.0 <= plan.nodes;
+        let bootstraps = id.0 <= plan.nodes;
         let others = (1..=plan.nodes).map(|other| ((NodeId(other), Index(0)), 1));
         let priority = Chance::stream(plan.seed, "priority", id.0, 0).pick(&[0, 1, 2, 2]);
         Self {
@@ -138,12 +138,12 @@ impl Machine {
             deadlines: None,
             fs: new_disk(),
             incarnation: 1,
-            absent: !founds,
-            joins: !founds,
+            absent: !bootstraps,
+            joins: !bootstraps,
             fresh: true,
             retired: false,
             old_disk: None,
-            met: if founds { others.collect() } else { BTreeMap::new() },
+            met: if bootstraps { others.collect() } else { BTreeMap::new() },
             clock: Clock { rate, offset: 1_000_000 * id.0 },
             checkpoint: None,
             files: Arc::default(),

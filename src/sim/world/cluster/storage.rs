@@ -177,7 +177,7 @@ impl Cluster {
             return false;
         };
         let retires = is_due && state.verify().is_ok() && files.retire();
-        let mends = std::mem::take(&mut process.replica.host().conditions.is_checkpoint_damaged);
+        let repairs = std::mem::take(&mut process.replica.host().conditions.is_checkpoint_damaged);
         let is_full = retires || std::mem::take(&mut process.damage.needs_full);
         let is_repeated = changes.is_some()
             && checkpoint.as_ref().is_some_and(|it| it.position() == state.position());
@@ -187,7 +187,7 @@ impl Cluster {
         };
         for (hit, what) in [
             (retires, Sometimes::FilesRetired),
-            (mends && saved.is_ok(), Sometimes::CheckpointMended),
+            (repairs && saved.is_ok(), Sometimes::CheckpointRepaired),
             (saved.is_err(), Sometimes::CheckpointMetABit),
             (is_repeated && saved.is_ok(), Sometimes::CheckpointRepeated),
         ] {

@@ -43,7 +43,7 @@ impl World {
         self.cluster.wellness.disturb();
         let core = self.heal();
         if self.cluster.has_bad_day {
-            self.await_mended(&core);
+            self.await_repaired(&core);
         }
         self.settle(&core);
         self.await_preferred_leader(&core);
@@ -171,7 +171,7 @@ impl World {
             machine.armed = None;
         }
         self.cluster.queue.release(now);
-        self.mend(&core, &mut chance);
+        self.repair(&core, &mut chance);
         for id in &core {
             self.cluster.start(*id);
             // Clear disk faults that are armed but have not fired yet.
@@ -185,7 +185,7 @@ impl World {
 
     /// Repairs the links between healed nodes. The other nodes are stopped, cut off in one or both
     /// directions, or left with a hung disk.
-    fn mend(&mut self, core: &[NodeId], chance: &mut Chance) {
+    fn repair(&mut self, core: &[NodeId], chance: &mut Chance) {
         let mut open = Vec::new();
         let ids = self.cluster.ids();
         let manner: Vec<(NodeId, u64)> = ids.iter().map(|id| (*id, chance.below(5))).collect();
@@ -385,10 +385,10 @@ impl World {
     fn await_watches(&mut self, core: &[NodeId]) {
         let each_us = 5_000_000 + 2_000 * self.cluster.plan.workload.silence_ms;
         let end = self.cluster.now + self.time_limit() + 2 * self.cluster.plan.machines() * each_us;
-        if !self.until(end, |world| world.clients.untold(&world.cluster, core).is_none())
-            && let Some(untold) = self.clients.untold(&self.cluster, core)
+        if !self.until(end, |world| world.clients.undelivered(&world.cluster, core).is_none())
+            && let Some(undelivered) = self.clients.undelivered(&self.cluster, core)
         {
-            self.cluster.observer.violated("L4", format!("after all had healed, {untold}"));
+            self.cluster.observer.violated("L4", format!("after all had healed, {undelivered}"));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Q1 and Q2: faults strike a cluster whose clients have left, and it must mend itself.
+//! Q1 and Q2: faults strike a cluster whose clients have left, and it must repair itself.
 //!
 //! The checks come before the healing. That writes entries and hurries the scrub, and so could finish
 //! what a broken step has left undone.
@@ -117,8 +117,8 @@ impl World {
             // The difference from a member that is lost stays until an operator replaces that member.
             let differences = process.shared.comparison.differences(Duration::ZERO);
             let differs = differences.iter().any(|(peer, _)| !self.is_lost_member(*peer, leader));
-            let what = match self.cluster.unmended(*id) {
-                Some(what) => format!("has not mended its {what}"),
+            let what = match self.cluster.unrepaired(*id) {
+                Some(what) => format!("has not repaired its {what}"),
                 None if status.lacks_state => "lacks its state".to_owned(),
                 None if status.applied < leader.last_index => "lags".to_owned(),
                 None if role == Some(MemberRole::Learner) => "is not promoted".to_owned(),

@@ -1,4 +1,4 @@
-//! I56: after a bad day, every healed member mends its state and its checkpoint.
+//! I56: after a bad day, every healed member repairs its state and its checkpoint.
 
 use quorate_protocol::types::NodeId;
 
@@ -9,19 +9,19 @@ const COMPARES_US: u64 = 6_000_000;
 
 impl World {
     /// A wrong state that no majority has outvoted by then stays, and is no longer compared.
-    pub(super) fn await_mended(&mut self, core: &[NodeId]) {
+    pub(super) fn await_repaired(&mut self, core: &[NodeId]) {
         if self.cluster.machines.values().any(crate::world::cluster::machine::Machine::is_wrong) {
             self.until(self.cluster.now + COMPARES_US, |_| false);
         }
         self.cluster.is_day_over = true;
-        let unmended = |world: &Self| {
+        let unrepaired = |world: &Self| {
             let members = world.common_leader(core).map_or(core.to_vec(), |(_, members)| members);
-            members.into_iter().find_map(|id| Some((id, world.cluster.unmended(id)?)))
+            members.into_iter().find_map(|id| Some((id, world.cluster.unrepaired(id)?)))
         };
         let end = self.cluster.now + 2 * self.time_limit();
-        self.until(end, |world| unmended(world).is_none());
-        if let Some((id, what)) = unmended(self) {
-            self.cluster.observer.violated("I56", format!("node {id} never mends its {what}"));
+        self.until(end, |world| unrepaired(world).is_none());
+        if let Some((id, what)) = unrepaired(self) {
+            self.cluster.observer.violated("I56", format!("node {id} never repairs its {what}"));
         }
         self.cluster.machines.values_mut().for_each(|machine| {
             machine.process.iter_mut().for_each(|process| process.error = 0);

@@ -33,14 +33,14 @@ impl World {
         };
         let state = &cluster.machine(leader.id).process.as_ref()?.state;
         let due_ms = (cluster.unix_us(leader.id) - (cluster.now - began)) / 1_000;
-        if let Some(item) = items_of(state).iter().find(|it| (1..due_ms).contains(&it.told.due_ms))
+        if let Some(item) = items_of(state).iter().find(|it| (1..due_ms).contains(&it.reported.due_ms))
         {
-            return Some(format!("{:?} is still delayed", item.told));
+            return Some(format!("{:?} is still delayed", item.reported));
         }
         // A client whose token stays revoked cannot connect.
         let has_tokens = cluster.plan.workload.token_admins > 0;
         let mut waits = self.clients.waits_within(cluster, core).filter(|_| !has_tokens);
-        let (client, waiting) = waits.find(|(_, it)| state_of(&it.wait, state) != it.told)?;
-        Some(format!("client {client} has only heard {:?} of {:?}", waiting.told, waiting.wait))
+        let (client, waiting) = waits.find(|(_, it)| state_of(&it.wait, state) != it.reported)?;
+        Some(format!("client {client} has only heard {:?} of {:?}", waiting.reported, waiting.wait))
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_core::connection::HelloAnswer;
 use quorate_core::forward::{Finished, Forwarded, Route, recall_missed};
 use quorate_core::replica::Outcome;
-use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
+use quorate_core::tunnel::{Admission, Keepalives, Situation, Tunnels};
 use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request, shorten};
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Term};
 use quorate_protocol::wire::client::{OpResult, Relay, Success};
@@ -33,7 +33,7 @@ pub(crate) struct Relays {
     tunnels: Tunnels<Option<(u64, u64)>>,
     forwarded: Forwarded<u64>,
     guests: BTreeMap<u64, Guest>,
-    next_signs: Moment,
+    next_keepalives: Moment,
 }
 
 struct Guest {
@@ -41,7 +41,7 @@ struct Guest {
     /// While `hello` waits: since when.
     waits: Option<Moment>,
     tunnel: Option<u64>,
-    signs: SignsOfLife,
+    keepalives: Keepalives,
 }
 
 impl Relays {
@@ -106,24 +106,24 @@ impl Server<'_> {
     /// An answer shows the client that its node lives.
     pub(super) fn note_sign(&mut self, conn: u64) {
         if let Some(guest) = self.guest(conn) {
-            guest.signs.answered();
+            guest.keepalives.answered();
         }
     }
 
-    /// Registers a connection that understands signs of life. Returns whether it waits for the
+    /// Registers a connection that understands keepalives. Returns whether it waits for the
     /// decision on a tunnel.
     pub(super) fn bind(&mut self, conn: u64, node: NodeId, wish: Relay) -> bool {
         let waits = (wish != Relay::Never).then_some(Moment(self.cluster.now));
         let Some(relays) = self.relays(node) else { return false };
-        let signs = SignsOfLife::default();
-        relays.guests.insert(conn, Guest { wish, waits, tunnel: None, signs });
+        let keepalives = Keepalives::default();
+        relays.guests.insert(conn, Guest { wish, waits, tunnel: None, keepalives });
         if waits.is_some() {
             self.tend_relays(node);
         }
         waits.is_some()
     }
 
-    /// Follows the leader, decides on waiting connections, and sends signs of life.
+    /// Follows the leader, decides on waiting connections, and sends keepalives.
     pub(crate) fn tend_relays(&mut self, node: NodeId) {
         let Some(process) = self.cluster.machines.get_mut(&node).and_then(|it| it.process.as_mut())
         else {
@@ -305,16 +305,16 @@ impl Server<'_> {
         let write_delay =
             self.cluster.machine(node).status().map(|it| it.write_delay).unwrap_or_default();
         let process = self.cluster.machines.get_mut(&node).and_then(|it| it.process.as_mut());
-        let Some(relays) = process.map(|it| &mut it.relays).filter(|it| now >= it.next_signs)
+        let Some(relays) = process.map(|it| &mut it.relays).filter(|it| now >= it.next_keepalives)
         else {
             return;
         };
-        relays.next_signs = now + SignsOfLife::CHECK_EVERY;
+        relays.next_keepalives = now + Keepalives::CHECK_EVERY;
         let bytes = relays.tunnels.bytes();
         let due = relays.guests.iter_mut().filter_map(|(conn, guest)| {
             let connection = self.cluster.conns.get(conn)?.connection.as_ref();
             let is_awaited = connection.is_none_or(|it| it.has_unanswered() || it.awaits_room());
-            (is_awaited && guest.signs.is_due(guest.tunnel.map(|_| bytes), write_delay))
+            (is_awaited && guest.keepalives.is_due(guest.tunnel.map(|_| bytes), write_delay))
                 .then_some(*conn)
         });
         for conn in due.collect::<Vec<u64>>() {

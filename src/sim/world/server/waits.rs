@@ -22,7 +22,7 @@ const CHECKS: u64 = 4;
 pub(crate) struct OpenWait {
     wait: Wait,
     /// What the node has said last.
-    told: WaitState,
+    reported: WaitState,
     /// What was true at the last check, with the revision then.
     truth: Option<(u64, WaitState)>,
     /// Since when it has deserved a notice, and at how many checks.
@@ -31,7 +31,7 @@ pub(crate) struct OpenWait {
 
 impl OpenWait {
     pub(super) fn new(wait: &Wait) -> Self {
-        Self { wait: wait.clone(), told: WaitState::Waiting, truth: None, overdue: None }
+        Self { wait: wait.clone(), reported: WaitState::Waiting, truth: None, overdue: None }
     }
 }
 
@@ -40,16 +40,16 @@ pub(crate) fn state_of(wait: &Wait, state: &StateMachine) -> WaitState {
     match wait {
         Wait::Item { queue } => {
             let mut items = items_of(state).into_iter();
-            let has_ready = items.any(|it| it.queue == *queue && it.told.state == ItemState::Ready);
+            let has_ready = items.any(|it| it.queue == *queue && it.reported.state == ItemState::Ready);
             if has_ready { WaitState::Ready } else { WaitState::Waiting }
         }
         Wait::Turn { fence, .. } if state.revision() < *fence => WaitState::Waiting,
         Wait::Turn { place, fence, .. } => {
-            let line = keys_under(state, lock_workload::PREFIX);
-            if line.get(place).is_none_or(|entry| entry.create_revision != *fence) {
+            let wait_queue = keys_under(state, lock_workload::PREFIX);
+            if wait_queue.get(place).is_none_or(|entry| entry.create_revision != *fence) {
                 return WaitState::Gone;
             }
-            let is_first = line.values().all(|entry| entry.create_revision >= *fence);
+            let is_first = wait_queue.values().all(|entry| entry.create_revision >= *fence);
             if is_first { WaitState::Turn } else { WaitState::Waiting }
         }
     }
@@ -60,16 +60,16 @@ impl Server<'_> {
     pub(super) fn check_notice(&mut self, node: NodeId, conn: u64, id: u64, notice: &Notice) {
         let Some(known) = self.cluster.conns.get_mut(&conn) else { return };
         let Some(OpenWait { wait, .. }) = known.waits.remove(&id) else { return };
-        let (Notice::Wait(told) | Notice::Answer(Ok(Success::Wait(told)))) = *notice else {
+        let (Notice::Wait(reported) | Notice::Answer(Ok(Success::Wait(reported)))) = *notice else {
             return;
         };
-        if !told.is_final() {
-            known.waits.insert(id, OpenWait { told, ..OpenWait::new(&wait) });
+        if !reported.is_final() {
+            known.waits.insert(id, OpenWait { reported, ..OpenWait::new(&wait) });
         }
         let Some(process) = &self.cluster.machine(node).process else { return };
         let truth = state_of(&wait, &process.state);
-        if told != WaitState::Waiting && told != truth {
-            let what = format!("node {node} says {told:?} instead of {truth:?} to {wait:?}");
+        if reported != WaitState::Waiting && reported != truth {
+            let what = format!("node {node} says {reported:?} instead of {truth:?} to {wait:?}");
             self.cluster.observer.violated("I61", what);
         }
         if matches!(notice, Notice::Wait(WaitState::Turn)) {
@@ -99,8 +99,8 @@ impl Server<'_> {
             let (_, truth) = *open.truth.get_or_insert_with(look);
             let (since, checks) = open.overdue.unwrap_or((now, 0));
             let checks = checks + u64::from(now.since(since) > LONGEST_SLEEP);
-            open.overdue = (truth != open.told).then_some((since, checks));
-            if truth != open.told && checks > CHECKS {
+            open.overdue = (truth != open.reported).then_some((since, checks));
+            if truth != open.reported && checks > CHECKS {
                 let what = format!("node {node} does not say {truth:?} to {:?}", open.wait);
                 cluster.observer.violated("I62", what);
             }

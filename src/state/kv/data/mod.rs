@@ -43,7 +43,7 @@ pub(super) mod touches;
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
 const ROOM_AT_MOST: u64 = 1 << 20;
 
-/// The size of a processor cache line, in bytes.
+/// The size of a CPU cache line, in bytes.
 const LINE: usize = 64;
 
 /// All keys, all leases, and the store's revision.
@@ -290,7 +290,7 @@ impl Data {
         self.revision = revision;
     }
 
-    /// Prefetches the items of `keys` into the processor's cache.
+    /// Prefetches the items of `keys` into the CPU's cache.
     pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
         self.map.fetch(keys.map(|key| &key[..]), |item| item.hash ^ item.mod_revision);
     }

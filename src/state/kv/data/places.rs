@@ -1,5 +1,6 @@
-//! Keeps the places of all locks and elections in the order of their lines, so that a line's first
-//! places are found without reading the others. This index is neither stored nor hashed.
+//! Keeps the places of all locks and elections in the order of their wait queues, so that a wait
+//! queue's first places are found without reading the others. This index is neither stored nor
+//! hashed.
 
 use imbl::OrdSet;
 use quorate_protocol::types::LeaseId;
@@ -10,7 +11,8 @@ use crate::kv::item::Item;
 /// The digits of a place's number, as Quorate's clients write it.
 const DIGITS: u8 = 16;
 
-/// Stands for the name of a line or a queue, which may be long. Two names can have the same hash.
+/// Stands for the name of a wait queue or a work queue, which may be long. Two names can have the
+/// same hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NameHash(u64);
 
@@ -20,11 +22,12 @@ impl NameHash {
     }
 }
 
-/// A key `lock/NAME/NUMBER` or `election/NAME/NUMBER`. Places sort by line, and then by arrival.
+/// A key `lock/NAME/NUMBER` or `election/NAME/NUMBER`. Places sort by wait queue, and then by
+/// arrival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     /// The hash of the key's part before the number.
-    pub(crate) line: NameHash,
+    pub(crate) wait_queue: NameHash,
     /// The revision that created the key.
     pub(crate) fence: u64,
     number: u64,
@@ -42,7 +45,7 @@ impl Place {
             return None;
         }
         let number = u64::from_str_radix(str::from_utf8(number).ok()?, 16).ok()?;
-        Some(Self { line: NameHash::of(folder), fence, number, digits })
+        Some(Self { wait_queue: NameHash::of(folder), fence, number, digits })
     }
 
     /// The place that a stored key is. etcd's clients write their lease without leading zeros.
@@ -75,9 +78,9 @@ impl Places {
         self.0.remove(&place);
     }
 
-    /// The places of the lines with this hash, oldest first.
-    pub(in crate::kv) fn of(&self, line: NameHash) -> impl Iterator<Item = Place> {
-        let first = Place { line, fence: 0, number: 0, digits: 0 };
-        self.0.range(first..).copied().take_while(move |place| place.line == line)
+    /// The places of the wait queues with this hash, oldest first.
+    pub(in crate::kv) fn of(&self, wait_queue: NameHash) -> impl Iterator<Item = Place> {
+        let first = Place { wait_queue, fence: 0, number: 0, digits: 0 };
+        self.0.range(first..).copied().take_while(move |place| place.wait_queue == wait_queue)
     }
 }

@@ -1,5 +1,6 @@
-//! What follows from the keys, and is kept up to date with them: their hash and size, the size under
-//! each quota's prefix, the indexes of the queues and the lines, and which of those have changed.
+//! What follows from the keys, and is kept up to date with them: their hash and size, the size
+//! under each quota's prefix, the indexes of the queues and the wait queues, and which of those
+//! have changed.
 
 use std::sync::Arc;
 

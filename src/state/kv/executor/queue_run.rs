@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!         put with a delay                          give back, after the last attempt
-//!        ------------------> delayed <-----+      +----------------------------------> dead queue
+//!        ------------------> delayed <-----+      +----------------------------------> dead-letter queue
 //!                               | due      | give back
 //!         put                   v    take  |      |      acknowledge
 //!        ------------------>  ready ------> taken +----------------------------------> removed
@@ -289,14 +289,14 @@ impl<'a, 'r> QueueRun<'a, 'r> {
 
 /// The moves of an item.
 impl QueueRun<'_, '_> {
-    /// Delays an item after an attempt, or moves it to the dead queue after its last one.
+    /// Delays an item after an attempt, or moves it to the dead-letter queue after its last one.
     fn fail(&mut self, stored: StoredItem, retries: &Retries) -> Result<QueueItem, Failure> {
         let QueueItem { number, attempts, .. } = stored.described;
         if !is_exhausted(retries, attempts) {
             let delay_ms = retries.delay_ms.unwrap_or_else(|| default_delay_ms(attempts));
             return self.put_back(stored, delay_ms);
         }
-        let dead = retries.dead_queue(self.queue);
+        let dead = retries.dead_letter_queue(self.queue);
         let moved = self.move_to(&stored, &dead)?;
         let origin = Origin { queue: self.queue.to_owned(), number, attempts };
         let mut dead = self.in_queue(&dead);

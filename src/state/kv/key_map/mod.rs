@@ -38,7 +38,7 @@ const SHARDS: usize = 256;
 /// The most values that a scan prefetches at once.
 const AHEAD: usize = 32;
 
-/// Prefetching starts at this number of keys. A smaller map fits in the processor's caches anyway.
+/// Prefetching starts at this number of keys. A smaller map fits in the CPU's caches anyway.
 pub(super) const PREFETCH_MIN_KEYS: usize = 1 << 15;
 
 /// Prefetching for batches of writes starts at this number of keys. It is lower, because the log
@@ -103,7 +103,7 @@ impl<V: Clone> KeyMap<V> {
         self.slots.unshared(&other.slots)
     }
 
-    /// Prefetches the values of `keys` into the processor's cache, by calling `read` on each. The
+    /// Prefetches the values of `keys` into the CPU's cache, by calling `read` on each. The
     /// memory accesses of one look-up depend on each other, but those of many look-ups can overlap.
     pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, read: impl Fn(&V) -> u64) {
         let Some(index) = &self.index else { return };

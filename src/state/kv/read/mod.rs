@@ -28,7 +28,7 @@ pub(super) mod count_cache;
 pub(super) mod etcd_range;
 pub(super) mod folder_deletion;
 pub(super) mod inventory;
-pub(super) mod line;
+pub(super) mod holders;
 mod old_revisions;
 pub(super) mod op;
 pub(super) mod queues;
@@ -62,7 +62,7 @@ impl<'a> StateReader<'a> {
             ReadOp::Get(get) => return self.find_key(get),
             ReadOp::Range(range, page, listing) => return self.find_page(range, *page, *listing),
             ReadOp::Select(selection) => return self.select(selection, None),
-            ReadOp::Tokens => Success::Tokens(self.access.told()),
+            ReadOp::Tokens => Success::Tokens(self.access.listing()),
             ReadOp::Lease(lease, with_keys) => Success::Lease(self.data.leases().info(
                 named_lease(*lease)?,
                 clock_ms,

@@ -50,14 +50,14 @@ enum NextPart {
 }
 
 impl Writer {
-    /// Starts a backup of `state`. The store's number is left out, because a restored cluster is a
+    /// Starts a backup of `state`. The store id is left out, because a restored cluster is a
     /// different store.
     #[must_use]
     pub fn new(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
         Self::base(state.nameless(), cluster, cluster_id, version)
     }
 
-    /// Starts a backup that keeps the store's number and history, so that the log can be applied
+    /// Starts a backup that keeps the store id and history, so that the log can be applied
     /// to it.
     #[must_use]
     pub fn base(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {

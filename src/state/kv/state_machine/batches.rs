@@ -18,7 +18,7 @@ use crate::kv::value::spill::Spill;
 use crate::kv::work::BRIEF_WORK;
 
 /// How many entries are decoded and prefetched together. It is small enough that their keys stay in
-/// the processor's first-level cache until they are applied.
+/// the CPU's first-level cache until they are applied.
 pub(in crate::kv) const AHEAD: usize = 64;
 
 /// A batch is cut once it has replaced this many bytes of values. A short delete can replace many.

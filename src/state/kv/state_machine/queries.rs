@@ -26,7 +26,7 @@ use crate::kv::read::count_cache::KnownCount;
 use crate::kv::read::etcd_range::Selection;
 use crate::kv::read::folder_deletion::FolderDeletion;
 use crate::kv::read::inventory::{Folders, Holder, Holding};
-use crate::kv::read::line::Line;
+use crate::kv::read::holders::IndexedWaitQueue;
 use crate::kv::read::op::ReadOp;
 use crate::kv::read::queues::QueueReader;
 use crate::kv::read::result::Found;
@@ -125,8 +125,8 @@ impl StateMachine {
     }
 
     /// The places of the lock or election whose keys begin with `folder`.
-    pub(crate) fn line<'a>(&'a self, folder: &'a [u8]) -> Line<'a> {
-        Line::new(&self.data, folder)
+    pub(crate) fn wait_queue<'a>(&'a self, folder: &'a [u8]) -> IndexedWaitQueue<'a> {
+        IndexedWaitQueue::new(&self.data, folder)
     }
 
     /// The places and queues that have changed lately.
@@ -134,7 +134,7 @@ impl StateMachine {
         &self.data.sums().touches
     }
 
-    /// The store's unique number, once it has one. A store that is recreated or restored at
+    /// The store's id, once it has one. A store that is recreated or restored at
     /// the same addresses gets a different number.
     #[must_use]
     pub fn store(&self) -> StoreId {

@@ -154,7 +154,7 @@ impl StateMachine {
         self.verifier().check_of_sessions_and_leases()
     }
 
-    /// Removes the store's number and history, so that a new store can start from this state.
+    /// Removes the store id and history, so that a new store can start from this state.
     #[must_use]
     pub fn nameless(mut self) -> Self {
         self.data.set_copy(None);
@@ -173,7 +173,7 @@ impl StateMachine {
     }
 
     /// Turns this state into the initial state of a restored cluster with the given members. Drops
-    /// the store's number, the sessions and the history, which belong to the old cluster.
+    /// the store id, the sessions and the history, which belong to the old cluster.
     #[must_use]
     pub fn restored(self, membership: Membership, jump: Jump) -> Self {
         let Self { applied, mut data, access, .. } = self;

@@ -184,16 +184,16 @@ fn an_interval_of_nothing_is_a_millisecond() {
 }
 
 #[test]
-fn a_leader_founds_a_store_that_lacks_something_and_waits_for_it() {
+fn a_leader_bootstraps_a_store_that_lacks_something_and_waits_for_it() {
     let mut proposer = ClockProposer::default();
-    assert!(!proposer.founds_store(at(0), false, true), "who follows proposes nothing");
-    assert!(!proposer.founds_store(at(0), true, false), "it lacks nothing");
-    assert!(proposer.founds_store(at(10), true, true));
-    assert!(!proposer.founds_store(at(20), true, true), "it is under way");
-    proposer.founding_refused();
-    assert!(proposer.founds_store(at(30), true, true));
-    assert!(!proposer.founds_store(at(8_029), true, true), "a slow commit is awaited");
-    assert!(proposer.founds_store(at(8_030), true, true), "it was lost");
-    assert!(!proposer.founds_store(at(8_040), false, true));
-    assert!(proposer.founds_store(at(8_050), true, true), "of another leadership");
+    assert!(!proposer.bootstraps_store(at(0), false, true), "who follows proposes nothing");
+    assert!(!proposer.bootstraps_store(at(0), true, false), "it lacks nothing");
+    assert!(proposer.bootstraps_store(at(10), true, true));
+    assert!(!proposer.bootstraps_store(at(20), true, true), "it is under way");
+    proposer.bootstrap_refused();
+    assert!(proposer.bootstraps_store(at(30), true, true));
+    assert!(!proposer.bootstraps_store(at(8_029), true, true), "a slow commit is awaited");
+    assert!(proposer.bootstraps_store(at(8_030), true, true), "it was lost");
+    assert!(!proposer.bootstraps_store(at(8_040), false, true));
+    assert!(proposer.bootstraps_store(at(8_050), true, true), "of another leadership");
 }

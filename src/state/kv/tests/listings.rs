@@ -16,7 +16,7 @@ fn grant(lease: u64, ttl_ms: u64) -> WriteOp {
 }
 
 #[test]
-fn a_key_is_a_place_in_a_line_by_its_name_and_its_lease() {
+fn a_key_is_a_place_in_a_wait_queue_by_its_name_and_its_lease() {
     for (key, lease, expected) in [
         ("lock/a/b/0123456789abcdef", 1, Some((WaitQueueKind::Lock, "a/b"))),
         ("election/e/0123456789abcdef", 1, Some((WaitQueueKind::Election, "e"))),

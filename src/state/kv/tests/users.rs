@@ -133,7 +133,7 @@ fn users_and_tokens_do_not_open_each_others_cluster_and_never_share_a_number() {
         [None, Some(&"root".into())].map(|name| access.admin_except(name).map(TokenId::get)),
         [Some(1), Some(20)]
     );
-    assert_eq!((access.told().mode, access.told().tokens.len()), (Mode::Require, 1));
+    assert_eq!((access.listing().mode, access.listing().tokens.len()), (Mode::Require, 1));
     assert_eq!([3, 20].map(|it| access.is_token(TokenId::new(it).unwrap())), [false, true]);
     let renumbered = access.clone().renumbered();
     assert_eq!(

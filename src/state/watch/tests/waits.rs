@@ -119,7 +119,7 @@ fn take() -> WriteOp {
 }
 
 #[test]
-fn a_release_wakes_only_the_next_in_line() {
+fn a_release_wakes_only_the_next_waiter() {
     let mut node = Node::new();
     // The order is that of arrival, and not that of the keys.
     assert_eq!([9, 5, 7, 1].map(|number| node.join(number, 1)), [Turn, Waiting, Waiting, Waiting]);
@@ -146,7 +146,7 @@ fn a_semaphore_lets_in_as_many_as_its_slots_and_nobody_with_another_number() {
 }
 
 #[test]
-fn a_contender_of_etcds_api_is_in_the_line_and_other_keys_are_not() {
+fn a_contender_of_etcds_api_is_in_the_wait_queue_and_other_keys_are_not() {
     let mut node = Node::new();
     for (lease, other) in (10..).zip(["lock/a/b/000000000000000a", "lock/a/ff", "lock/a/x"]) {
         node.place(other, lease, 1);

@@ -3,8 +3,8 @@
 //!
 //! # What it promises
 //! * Every notice follows from the applied state alone, so it needs neither the history nor a leader.
-//! * A change costs nothing for the waits of other lines and queues, and no more for many waiters
-//!   than for one.
+//! * A change costs nothing for the waits of other locks, elections and queues, and no more for
+//!   many waiters than for one.
 //! * A wait gets at most two notices, so they need no queue of their own.
 //!
 //! # What it leaves out
@@ -33,8 +33,8 @@ pub(super) type Woken = Vec<(WatchId, WaitState)>;
 enum Check {
     /// Whether this place still exists.
     Place(Place),
-    /// Who holds this line.
-    Line(NameHash),
+    /// Who holds this wait queue.
+    WaitQueue(NameHash),
     /// Which items of this queue are ready.
     Queue(NameHash),
 }
@@ -96,7 +96,7 @@ impl Waits {
                 let place = turns::place_of(place, *fence)?;
                 let (first, may_change_unseen) =
                     self.turns.begin(name, place, &wait.folder(), *slots, state)?;
-                self.periodic.extend(may_change_unseen.then_some(Check::Line(place.line)));
+                self.periodic.extend(may_change_unseen.then_some(Check::WaitQueue(place.wait_queue)));
                 Ok(first)
             }
         }
@@ -135,7 +135,7 @@ impl Waits {
         woken
     }
 
-    /// Passes unused wakes on, and looks at the lines that can change without a touch.
+    /// Passes unused wakes on, and looks at the wait queues that can change without a touch.
     pub(super) fn recheck(&mut self, state: &StateMachine, now: Moment) -> Woken {
         let mut woken = Woken::new();
         for check in std::mem::take(&mut self.periodic) {
@@ -149,7 +149,7 @@ impl Waits {
 
     /// Notes the checks that the state's changes call for.
     fn follow(&mut self, state: &StateMachine) {
-        let of_place = |place: Place| [Check::Place(place), Check::Line(place.line)];
+        let of_place = |place: Place| [Check::Place(place), Check::WaitQueue(place.wait_queue)];
         let touches = state.touches();
         match self.seen.replace(touches.count()).and_then(|seen| touches.since(seen)) {
             Some(touches) => touches.for_each(|touch| match touch {
@@ -169,7 +169,7 @@ impl Waits {
     fn check(&mut self, check: Check, state: &StateMachine, woken: &mut Woken) {
         let is_periodic = match check {
             Check::Place(place) => return self.turns.check_place(place, state, woken),
-            Check::Line(line) => self.turns.check_line(line, state, woken),
+            Check::WaitQueue(wait_queue) => self.turns.check_wait_queue(wait_queue, state, woken),
             Check::Queue(queue) => self.wakes.check(queue, state, woken),
         };
         self.periodic.extend(is_periodic.then_some(check));

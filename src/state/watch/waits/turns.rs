@@ -20,10 +20,10 @@ type ByPlace = BTreeSet<(Place, WatchId)>;
 /// The waits for turns.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// Each wait's place, and the folder of its line.
+    /// Each wait's place, and the folder of its wait queue.
     all: BTreeMap<WatchId, (Place, Bytes)>,
     by_place: ByPlace,
-    /// Those that have not had their turn, by line.
+    /// Those that have not had their turn, by wait queue.
     waiting: BTreeMap<(NameHash, Bytes), ByPlace>,
     /// Those whose fence this node has not applied yet, by fence.
     early: BTreeSet<(u64, WatchId)>,
@@ -50,7 +50,7 @@ impl Turns {
         self.by_place.iter().map(|(place, _)| *place)
     }
 
-    /// Returns the wait's first state, and whether its line must be checked periodically.
+    /// Returns the wait's first state, and whether its wait queue must be checked periodically.
     pub(super) fn begin(
         &mut self,
         name: WatchId,
@@ -59,12 +59,12 @@ impl Turns {
         slots: u64,
         state: &StateMachine,
     ) -> Result<(WaitState, bool), Failure> {
-        let line = state.line(folder);
+        let wait_queue = state.wait_queue(folder);
         let is_early = state.revision() < place.fence;
-        if !is_early && !line.has(place) {
+        if !is_early && !wait_queue.has(place) {
             return Ok((WaitState::Gone, false));
         }
-        let holders = line.holders();
+        let holders = wait_queue.holders();
         if !is_early && slots != 0 && slots != holders.slots as u64 {
             return Err(other_slots(folder, holders.slots, slots));
         }
@@ -76,7 +76,7 @@ impl Turns {
             return Ok((WaitState::Turn, false));
         }
         self.early.extend(is_early.then_some((place.fence, name)));
-        self.waiting.entry((place.line, folder)).or_default().insert((place, name));
+        self.waiting.entry((place.wait_queue, folder)).or_default().insert((place, name));
         Ok((WaitState::Waiting, holders.may_leave_unseen))
     }
 
@@ -85,7 +85,7 @@ impl Turns {
         let Some((place, folder)) = self.all.remove(&name) else { return false };
         self.by_place.remove(&(place, name));
         self.early.remove(&(place.fence, name));
-        self.stop_waiting(&(place.line, folder), place, name);
+        self.stop_waiting(&(place.wait_queue, folder), place, name);
         true
     }
 
@@ -102,28 +102,29 @@ impl Turns {
             return;
         }
         for name in waits_of(&self.by_place, place) {
-            if self.folder(name).is_some_and(|folder| !state.line(folder).has(place)) {
+            if self.folder(name).is_some_and(|folder| !state.wait_queue(folder).has(place)) {
                 self.remove(name);
                 woken.push((name, WaitState::Gone));
             }
         }
     }
 
-    /// Gives the holders of a line their turn. Returns whether it must be checked periodically.
-    pub(super) fn check_line(
+    /// Gives the holders of a wait queue their turn. Returns whether it must be checked
+    /// periodically.
+    pub(super) fn check_wait_queue(
         &mut self,
         hash: NameHash,
         state: &StateMachine,
         woken: &mut Woken,
     ) -> bool {
         let mut may_change_unseen = false;
-        for line in with_hash(&self.waiting, hash) {
-            let holders = state.line(&line.1).holders();
+        for wait_queue in with_hash(&self.waiting, hash) {
+            let holders = state.wait_queue(&wait_queue.1).holders();
             may_change_unseen |= holders.may_leave_unseen;
             for place in holders.places {
-                let Some(waiting) = self.waiting.get(&line) else { break };
+                let Some(waiting) = self.waiting.get(&wait_queue) else { break };
                 for name in waits_of(waiting, place) {
-                    self.stop_waiting(&line, place, name);
+                    self.stop_waiting(&wait_queue, place, name);
                     woken.push((name, WaitState::Turn));
                 }
             }
@@ -131,11 +132,11 @@ impl Turns {
         may_change_unseen
     }
 
-    fn stop_waiting(&mut self, line: &(NameHash, Bytes), place: Place, name: WatchId) {
-        let Some(waiting) = self.waiting.get_mut(line) else { return };
+    fn stop_waiting(&mut self, wait_queue: &(NameHash, Bytes), place: Place, name: WatchId) {
+        let Some(waiting) = self.waiting.get_mut(wait_queue) else { return };
         waiting.remove(&(place, name));
         if waiting.is_empty() {
-            self.waiting.remove(line);
+            self.waiting.remove(wait_queue);
         }
     }
 }

@@ -17,7 +17,7 @@ const CALLING_TIME: Duration = Duration::from_secs(3_600);
 /// Each address has a thread, so that a silent host does not delay the calls to another.
 pub(super) fn begin(context: &Context<'_>, name: &str, addresses: Vec<String>) {
     for address in addresses {
-        // A call that claimed data would stop a node that has none and founds a cluster there.
+        // A call that claimed data would stop a node that has none and bootstraps a cluster there.
         let peers = Peers::new(context.config, &context.tls, true);
         let own = Caller { name: name.to_owned(), address: context.node.peer_advertise.clone() };
         spawn(move || {

@@ -23,7 +23,7 @@ use quorate_core::start::{
     Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, PeerQuestion, Step, decide,
 };
 use quorate_etcd::takeover::cluster_name;
-use quorate_node::founding::record_fenced;
+use quorate_node::bootstrap::record_fenced;
 use quorate_protocol::types::{Member, Membership, NodeId};
 use quorate_store::data_dir::survey_unlocked;
 use quorate_store::layout::FENCED;

@@ -1,7 +1,8 @@
 //! Finds the items that must be undone together.
 //!
-//! A *move* is a revision of the author that removes items and puts others: it hands work on, sends an
-//! item to the dead queue, or retries it. To undo only one end would double the item, or lose it.
+//! A *move* is a revision of the author that removes items and puts others: it hands work on, sends
+//! an item to the dead-letter queue, or retries it. To undo only one end would double the item, or
+//! lose it.
 
 use std::collections::BTreeMap;
 

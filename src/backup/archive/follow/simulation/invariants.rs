@@ -103,8 +103,9 @@ impl World {
             .all(|(_, it)| matches!(it, Restart | SecondArchiver | ChangeKey | JumpClock | Idle))
     }
 
-    /// Whether two wrong clocks may lack a log with the right time between them. Their steps forward
-    /// and back then form no pairs, so nothing shows which of the times are right.
+    /// When the clock is wrong twice in quick succession, the archive may get no log file with the
+    /// right time in between. The clock's steps forward and back then form no pairs, so a restore
+    /// cannot tell which times are right. Returns whether two jumps were that close.
     fn has_joined_jumps(&self) -> bool {
         self.jumps.windows(2).any(|pair| pair[1].start - pair[0].end < 5_000)
     }

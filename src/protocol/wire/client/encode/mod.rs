@@ -52,7 +52,7 @@ pub fn encode_answer(out: &mut BytesMut, id: u64, result: &OpResult) {
     put_result(out, result);
 }
 
-/// Appends the reply to `watch` or `unwatch`. A successful `watch` also reports the store's number.
+/// Appends the reply to `watch` or `unwatch`. A successful `watch` also reports the store id.
 pub fn encode_watch_answer(out: &mut BytesMut, id: u64, result: &OpResult, store: StoreId) {
     let Ok(Success::Watch { watch, revision }) = result else {
         return encode_answer(out, id, result);

@@ -11,7 +11,7 @@ use crate::wire::scan::{Reader, Token};
 pub struct Introduction {
     /// The cluster's name. A refusal over HTTP has none.
     pub cluster: Option<String>,
-    /// The store's number, or 0 if it is unknown.
+    /// The store id, or 0 if it is unknown.
     pub store: u64,
     /// The members' client addresses. Only a welcome has them.
     pub members: Vec<String>,

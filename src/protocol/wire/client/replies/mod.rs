@@ -190,7 +190,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
     }
 }
 
-/// Reads the store's number from a reply to `hello` or `watch`, or from a progress report. Returns
+/// Reads the store id from a reply to `hello` or `watch`, or from a progress report. Returns
 /// [`StoreId::UNKNOWN`] if it is absent.
 #[must_use]
 pub fn store_of_reply(ok: &[u8]) -> StoreId {

@@ -121,7 +121,7 @@ fn shown_prefixes(prefixes: &[Bytes]) -> String {
 
 /// Summarizes a token operation for the audit log, without the token's hash.
 #[must_use]
-pub fn told(op: &AccessOp) -> String {
+pub fn audit_summary(op: &AccessOp) -> String {
     match op {
         AccessOp::Create { token, .. } => {
             format!("token_create {}", token.grant.named(&token.name))

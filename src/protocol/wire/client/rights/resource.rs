@@ -19,14 +19,14 @@ const STORED_BYTES: usize = Token::PREFIX_BYTES + 1;
 const PLACE_DIGITS: usize = 16;
 /// The decimal digits of an item in a queue.
 const ITEM_DIGITS: usize = 19;
-/// What follows a queue's name in the name of its default dead queue.
+/// What follows a queue's name in the name of its default dead-letter queue.
 const DEAD: &[u8] = b"/dead";
 
 /// What a [`Resource`] is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ResourceKind {
-    /// A work queue, with its default dead queue `NAME/dead`.
+    /// A work queue, with its default dead-letter queue `NAME/dead`.
     Queue,
     /// A lock.
     Lock,
@@ -132,7 +132,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// Whether this is the queue with that name, or has it as its default dead queue.
+    /// Whether this is the queue with that name, or has it as its default dead-letter queue.
     pub(crate) fn has_queue(&self, name: &str) -> bool {
         let rest = name.as_bytes().strip_prefix(self.name);
         self.kind == ResourceKind::Queue && rest.is_some_and(|rest| rest.is_empty() || rest == DEAD)
@@ -189,7 +189,8 @@ impl Listing {
     }
 }
 
-/// Whether a key belongs to a queue or to its dead queue. `rest` is what follows `queue/NAME` in it.
+/// Whether a key belongs to a queue or to its dead-letter queue. `rest` is what follows
+/// `queue/NAME` in it.
 fn is_of_queue(key: &[u8], rest: &[u8]) -> bool {
     let item = rest.iter().rposition(|byte| *byte == b'/').and_then(|end| rest.get(..end));
     is_counter_item_or_claim(rest)

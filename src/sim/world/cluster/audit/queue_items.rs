@@ -93,7 +93,7 @@ impl Cluster {
 
     /// Checks that a restore keeps each item with its claim, its due time and its attempts.
     pub(crate) fn check_restored_items(&mut self, backup: &StateMachine, restored: &StateMachine) {
-        let parts = |item: Item| (item.queue, item.value, item.told);
+        let parts = |item: Item| (item.queue, item.value, item.reported);
         if !items_of(backup).into_iter().map(parts).eq(items_of(restored).into_iter().map(parts)) {
             self.observer.violated("I58", "a restore changes the items of queues");
         }
@@ -133,23 +133,23 @@ fn steps_of<'a>(op: &'a WriteOp, success: &'a Success) -> Vec<QueueStep<'a>> {
 impl QueueStep<'_> {
     /// Changes the items as this step's result says, if they allow that.
     fn follow(&self, all: &mut Vec<Item>) -> Checked {
-        let Self { op: QueueOp { queue, action }, unix_ms, item: told } = *self;
-        let has_number = |it: &Item, number| it.queue == *queue && it.told.number == number;
+        let Self { op: QueueOp { queue, action }, unix_ms, item: reported } = *self;
+        let has_number = |it: &Item, number| it.queue == *queue && it.reported.number == number;
         let (number, fence) = match *action {
             QueueAction::Put { ref value, delay_ms } => {
-                let is_free = !all.iter().any(|it| has_number(it, told.number));
-                require(is_free, "I59", || format!("puts {told:?} in the place of another item"))?;
-                let is_late = delay_ms == 0 || told.due_ms >= unix_ms + delay_ms;
-                require(is_late, "I60", || format!("shortens the delay of {told:?}"))?;
-                all.push(Item::new(queue, value, told));
+                let is_free = !all.iter().any(|it| has_number(it, reported.number));
+                require(is_free, "I59", || format!("puts {reported:?} in the place of another item"))?;
+                let is_late = delay_ms == 0 || reported.due_ms >= unix_ms + delay_ms;
+                require(is_late, "I60", || format!("shortens the delay of {reported:?}"))?;
+                all.push(Item::new(queue, value, reported));
                 return Ok(());
             }
             QueueAction::Take { .. } => {
-                let is_it = |it: &&mut Item| Some(&it.value) == told.value.as_ref();
+                let is_it = |it: &&mut Item| Some(&it.value) == reported.value.as_ref();
                 let item =
-                    all.iter_mut().find(is_it).filter(|it| it.told.state == ItemState::Ready);
-                let item = item.ok_or_else(|| ("I60", format!("takes {told:?}, not ready")))?;
-                item.told = told.clone();
+                    all.iter_mut().find(is_it).filter(|it| it.reported.state == ItemState::Ready);
+                let item = item.ok_or_else(|| ("I60", format!("takes {reported:?}, not ready")))?;
+                item.reported = reported.clone();
                 return Ok(());
             }
             QueueAction::Acknowledge { number, fence }
@@ -158,12 +158,12 @@ impl QueueStep<'_> {
                 (number, None)
             }
         };
-        let is_it = |it: &Item| has_number(it, number) && fence.is_none_or(|f| f == it.told.fence);
+        let is_it = |it: &Item| has_number(it, number) && fence.is_none_or(|f| f == it.reported.fence);
         let Some(mut item) = all.extract_if(.., |it| is_it(it)).next() else {
             return Err(("I58", format!("executes {action:?} without that item or claim")));
         };
-        item.told = told.clone();
-        all.extend((told.state != ItemState::Removed).then_some(item));
+        item.reported = reported.clone();
+        all.extend((reported.state != ItemState::Removed).then_some(item));
         Ok(())
     }
 }
@@ -171,14 +171,14 @@ impl QueueStep<'_> {
 /// Compares the items after an entry with those that its results imply. A take may also have moved
 /// ready ones out of its way, and claims may have expired.
 fn compare(expected: &[Item], found: &[Item], due_ms: u64) -> Checked {
-    for Item { value, told, .. } in expected {
+    for Item { value, reported, .. } in expected {
         let copies: Vec<&Item> = found.iter().filter(|it| it.value == *value).collect();
         let [copy] = copies[..] else {
-            return Err(("I58", format!("leaves {} copies of {told:?}", copies.len())));
+            return Err(("I58", format!("leaves {} copies of {reported:?}", copies.len())));
         };
-        let must_wait = told.state == ItemState::Delayed && told.due_ms > due_ms;
-        let is_early = must_wait && copy.told.due_ms != told.due_ms;
-        require(!is_early, "I60", || format!("changes the time of {told:?} to {:?}", copy.told))?;
+        let must_wait = reported.state == ItemState::Delayed && reported.due_ms > due_ms;
+        let is_early = must_wait && copy.reported.due_ms != reported.due_ms;
+        require(!is_early, "I60", || format!("changes the time of {reported:?} to {:?}", copy.reported))?;
     }
     require(found.len() == expected.len(), "I58", || "keeps an item that should be gone".to_owned())
 }

@@ -93,7 +93,7 @@ impl Cluster {
             })
     }
 
-    /// Whether no member has work for its processor or its log. A checkpoint does not count,
+    /// Whether no member has work for its CPU or its log. A checkpoint does not count,
     /// because no client's request may wait for one.
     pub(super) fn members_rest(&self) -> bool {
         self.wellness.members.iter().all(|id| {

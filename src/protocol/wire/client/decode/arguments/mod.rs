@@ -380,7 +380,7 @@ pub(super) fn known<'a, const N: usize>(
     pairs: usize,
     names: [&str; N],
 ) -> Result<[Raw<'a>; N], Failure> {
-    let (found, other) = reader.pick_and_tell(pairs, names, MAX_DEPTH).map_err(scan)?;
+    let (found, other) = reader.pick_with_unexpected(pairs, names, MAX_DEPTH).map_err(scan)?;
     let Some(other) = other else { return Ok(found) };
     let message = format!(
         "{whose}: `{}` is not in this version ({VERSION}); the known names are {}",

@@ -1,4 +1,4 @@
-// The timeline of all nodes, as `quorate events` prints it, and the facts of the first view.
+// The event log of all nodes, as `quorate events` prints it, and the facts of the first view.
 
 import { element } from "./draw.js";
 
@@ -14,13 +14,13 @@ const ROWS = 200;
 const date = (ms) => new Date(ms).toLocaleString("sv");
 
 /** @param {import("./nodes.js").Nodes} nodes @returns {import("./paging.js").Source} */
-export const timelineSource = (nodes) => ({
-  title: "Timeline",
+export const eventLogSource = (nodes) => ({
+  title: "Event log",
   note: "newest first",
   size: ROWS,
   pauseMs: PAUSE_MS,
   load: async ({ skip }) => pageOf(await nodes.json("/v1/events"), skip),
-  draw: (events) => element("ol", { class: "timeline" }, ...events.map(drawEvent)),
+  draw: (events) => element("ol", { class: "eventlog" }, ...events.map(drawEvent)),
 });
 
 /** @param {Events} answer @param {number} skip */

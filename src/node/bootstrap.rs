@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_actors::lifecycle::Start;
 use quorate_actors::node_status::first_start::FirstStart;
 use quorate_config::{Config, Node};
-use quorate_core::founding::{FIRST_TERM, Founding, founders};
+use quorate_core::bootstrap::{FIRST_TERM, Bootstrap, bootstrap_members};
 use quorate_core::wal::Keep;
 use quorate_protocol::types::Index;
 use quorate_store::data_dir::DataDir;
@@ -31,7 +31,7 @@ pub fn is_from_flags(file: &Path) -> bool {
 
 /// The file in which a node records that it must not serve this data again: its log went back, or
 /// its cluster runs elsewhere. kubeadm's first member only ever lists itself, so after losing its disk
-/// it founds a second cluster.
+/// it bootstraps a second cluster.
 #[must_use]
 pub fn fenced_file(dir: &Path) -> PathBuf {
     dir.join(FENCED)
@@ -49,10 +49,11 @@ pub fn record_fenced(dir: &Path, why: &str) -> String {
     }
 }
 
-/// Whether a node has founded its cluster without data, and has neither joined nor been restored.
-pub(crate) fn has_founded(config: &Config, data: &DataDir) -> bool {
+/// Whether a node has bootstrapped its cluster without data, and has neither joined nor been
+/// restored.
+pub(crate) fn has_bootstrapped(config: &Config, data: &DataDir) -> bool {
     data.cluster_id() == cluster_id(&config.cluster.name, &membership(config))
-        && data.founded().is_some()
+        && data.bootstrapped_at().is_some()
 }
 
 /// Locks the node's directory if it holds nothing but the files of an unfinished first start.
@@ -80,22 +81,22 @@ pub(crate) fn is_unused(data: &DataDir) -> bool {
     log.found().hard_state.term == FIRST_TERM && log.found().base.index == Index(0)
 }
 
-/// Prepares the check that a new node makes with the other founding members. Returns `None` if the
+/// Prepares the check that a new node makes with the other bootstrap members. Returns `None` if the
 /// node has data, is joining, or is the only member.
 ///
 /// # Errors
 /// If the record of an earlier first start cannot be read or removed.
 pub fn prepare(node: &Node, start: &Start) -> Result<Option<FirstStart>, Error> {
     let file = FirstStartFile::of(&node.data_dir);
-    let mut others = founders(&start.boot).unwrap_or_default();
+    let mut others = bootstrap_members(&start.boot).unwrap_or_default();
     others.remove(&node.id);
     if others.is_empty() {
         file.remove().map_err(|error| failed(node, &error))?;
         return Ok(None);
     }
     let refused_by = file.load().map_err(|error| failed(node, &error))?;
-    let founding = Founding::new(&others, &refused_by);
-    Ok(Some(FirstStart { founding, record: Box::new(file) }))
+    let bootstrap = Bootstrap::new(&others, &refused_by);
+    Ok(Some(FirstStart { bootstrap, record: Box::new(file) }))
 }
 
 fn failed(node: &Node, error: &io::Error) -> Error {

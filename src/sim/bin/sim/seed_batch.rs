@@ -1,4 +1,4 @@
-//! Runs a campaign: the canary, then many seeds on all cores, then the coverage check. Each seed of the
+//! Runs a batch: the canary, then many seeds on all cores, then the coverage check. Each seed of the
 //! large simulation brings its [share](Small::share) of the small ones.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::canary;
 use quorate_sim::coverage::{Coverage, Sometimes, start_decisions};
 use quorate_sim::invariants::Violation;
-use quorate_sim::ledger::{Campaign, Seen};
+use quorate_sim::ledger::{SeedBatch, Seen};
 use quorate_sim::observer::Tally;
 use quorate_sim::plan::{Plan, Theme};
 use quorate_sim::small::Small;
@@ -22,10 +22,10 @@ use rustix::time::ClockId;
 use crate::watchdog::watched;
 use crate::{Args, ledger, replay};
 
-/// The number of failed seeds after which a campaign stops.
+/// The number of failed seeds after which a batch stops.
 const ENOUGH_FAILURES: usize = 3;
 
-/// The smallest campaign that must reach every coverage situation.
+/// The smallest batch that must reach every coverage situation.
 const SEES_EVERYTHING: u64 = 4_000;
 
 /// A seed, of a small simulation or else of the large one.
@@ -42,14 +42,14 @@ impl std::fmt::Display for Seed {
     }
 }
 
-/// What a campaign has spent on a small simulation.
+/// What a batch has spent on a small simulation.
 #[derive(Default)]
 struct Spent {
     runs: u64,
     cpu_us: u64,
 }
 
-/// What a campaign found. The figures before `small` are those of the large simulation.
+/// What a batch found. The figures before `small` are those of the large simulation.
 #[derive(Default)]
 struct Findings {
     runs: u64,
@@ -79,8 +79,8 @@ impl Findings {
     }
 }
 
-/// Runs a campaign.
-pub(crate) fn campaign(args: &Args) -> ExitCode {
+/// Runs a batch.
+pub(crate) fn run_batch(args: &Args) -> ExitCode {
     if let Err(silent) = canary::check() {
         eprintln!("sim: the canary: {silent}");
         return ExitCode::from(2);
@@ -115,7 +115,7 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
         if findings.runs >= SEES_EVERYTHING {
             return ExitCode::from(2);
         }
-        println!("that is a failure only in a campaign of {SEES_EVERYTHING} seeds or more");
+        println!("that is a failure only in a batch of {SEES_EVERYTHING} seeds or more");
     }
     ExitCode::SUCCESS
 }
@@ -145,7 +145,7 @@ fn run_all(args: &Args) -> Findings {
     std::mem::take(&mut findings.lock())
 }
 
-/// Runs one seed of the campaign. Returns whether the campaign should continue.
+/// Runs one seed of the batch. Returns whether the batch should continue.
 fn run_seed(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBar) -> bool {
     let own = seed..seed.saturating_add(1);
     if let Some(small) = args.only {
@@ -222,7 +222,7 @@ pub(crate) fn hours(us: u64) -> f64 {
     us as f64 / 3.6e9
 }
 
-/// The processor time of this process or this thread, in microseconds.
+/// The CPU time of this process or this thread, in microseconds.
 fn cpu_time(clock: ClockId) -> u64 {
     let time = rustix::time::clock_gettime(clock);
     let whole = u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000;
@@ -246,10 +246,10 @@ fn report(findings: &Findings, took: Duration, cpu_us: u64) {
     }
     for (small, Spent { runs, cpu_us }) in &findings.small {
         let seconds = Duration::from_micros(*cpu_us).as_secs_f64();
-        println!("{runs} runs of `{}` in {seconds:.1} s of processor time", small.name());
+        println!("{runs} runs of `{}` in {seconds:.1} s of CPU time", small.name());
     }
     println!(
-        "in all {:.1} s, and {:.1} s of processor time",
+        "in all {:.1} s, and {:.1} s of CPU time",
         took.as_secs_f64(),
         Duration::from_micros(cpu_us).as_secs_f64(),
     );
@@ -284,7 +284,7 @@ fn report_large(findings: &Findings) {
     );
 }
 
-/// Adds a campaign to the ledger.
+/// Adds a batch to the ledger.
 fn append(args: &Args, findings: &Findings, cpu_us: u64, commit: String) {
     let tally = &findings.tally;
     let mut faults = BTreeMap::new();
@@ -293,7 +293,7 @@ fn append(args: &Args, findings: &Findings, cpu_us: u64, commit: String) {
     }
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let mut ledger = ledger::read();
-    ledger.add_campaign(Campaign {
+    ledger.add_batch(SeedBatch {
         commit,
         unix_time: since.map_or(0, |since| since.as_secs()),
         first_seed: args.from,

@@ -1,4 +1,4 @@
-//! The file `events` in a data directory: the node's timeline, as one JSON object on each line.
+//! The file `events` in a data directory: the node's event log, as one JSON object on each line.
 //!
 //! It is never synced, and a line that cannot be read is skipped: no data depends on it. A running
 //! node keeps the modification time current, which dates a crash.
@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_actors::events::timeline::{Earlier, Record, Unsaved};
+use quorate_actors::events::event_log::{Earlier, Record, Unsaved};
 use quorate_actors::runtime::clock::millis;
 
 /// Beyond this size, the file is written anew with the records that are still kept.

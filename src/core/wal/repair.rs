@@ -1,4 +1,4 @@
-//! Judges and mends one place in a segment of an open log.
+//! Judges and repairs one place in a segment of an open log.
 
 use super::Identity;
 use super::correction::{self, Correction, Effort};

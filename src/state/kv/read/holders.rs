@@ -11,24 +11,25 @@ const MARK_BYTES: usize = 64;
 
 /// The places of one lock or election.
 #[derive(Clone, Copy)]
-pub(crate) struct Line<'a> {
+pub(crate) struct IndexedWaitQueue<'a> {
     data: &'a Data,
     /// `lock/NAME/` or `election/NAME/`.
     folder: &'a [u8],
 }
 
-/// The front of a line.
+/// The front of a wait queue.
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
     /// Oldest first.
     pub(crate) places: Vec<Place>,
-    /// How many may hold at once, according to the first in line.
+    /// How many may hold at once, according to the first in the wait queue.
     pub(crate) slots: usize,
-    /// Whether one of them has no lease, so that it can leave the line without any change of a key.
+    /// Whether one of them has no lease, so that it can leave the wait queue without any change of
+    /// a key.
     pub(crate) may_leave_unseen: bool,
 }
 
-impl<'a> Line<'a> {
+impl<'a> IndexedWaitQueue<'a> {
     pub(in crate::kv) fn new(data: &'a Data, folder: &'a [u8]) -> Self {
         Self { data, folder }
     }
@@ -57,12 +58,13 @@ impl<'a> Line<'a> {
         holders
     }
 
-    /// Looks the key up, because the index may name a place of another line with the same hash.
+    /// Looks the key up, because the index may name a place of another wait queue with the same
+    /// hash.
     fn item(self, place: Place) -> Option<&'a Item> {
         let key = place.key(self.folder);
         let item = self.data.map().get(&key).filter(|item| Place::of(&key, item) == Some(place))?;
-        // Stored data needs this: a place without a lease would block the line for ever. Its owner
-        // may still hold the lock, so it counts for as long as the lease in its name exists.
+        // Stored data needs this: a place without a lease would block the wait queue for ever. Its
+        // owner may still hold the lock, so it counts for as long as the lease in its name exists.
         let lease = item.lease.or(place.named_lease())?;
         (item.lease.is_some() || self.data.leases().check_exists(Some(lease)).is_ok())
             .then_some(item)

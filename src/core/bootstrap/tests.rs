@@ -1,4 +1,4 @@
-//! Tests of each founding rule, and a seeded model of machines with different member lists.
+//! Tests of each bootstrap rule, and a seeded model of machines with different member lists.
 
 use super::*;
 use quorate_protocol::types::Position;
@@ -8,17 +8,17 @@ const MACHINES: u64 = 5;
 
 type List = BTreeSet<NodeId>;
 
-fn begins(founding: &Founding) -> bool {
-    founding.decision() == FoundingDecision::Begin
+fn begins(bootstrap: &Bootstrap) -> bool {
+    bootstrap.decision() == BootstrapDecision::Begin
 }
 
 /// Node 3 of three, with the answers of nodes 1 and 2.
-fn third(answers: &[Answer]) -> Founding {
-    let mut founding = Founding::new(&[NodeId(1), NodeId(2)].into(), &List::new());
+fn third(answers: &[Answer]) -> Bootstrap {
+    let mut bootstrap = Bootstrap::new(&[NodeId(1), NodeId(2)].into(), &List::new());
     for (id, answer) in (1..).zip(answers) {
-        founding.answered(NodeId(id), *answer);
+        bootstrap.answered(NodeId(id), *answer);
     }
-    founding
+    bootstrap
 }
 
 fn heartbeat() -> Message {
@@ -33,29 +33,29 @@ fn a_node_that_all_accept_begins_at_once() {
 #[test]
 fn a_majority_waits_for_the_silent_node() {
     let decision = third(&[Answer::Silent, Answer::Accepted]).decision();
-    assert_eq!(decision, FoundingDecision::Wait(Obstacle::Silent(vec![NodeId(1)])));
+    assert_eq!(decision, BootstrapDecision::Wait(Obstacle::Silent(vec![NodeId(1)])));
 }
 
 #[test]
 fn a_late_node_waits_only_until_it_has_asked_all_and_hears_a_leader() {
-    let mut founding = third(&[Answer::Accepted, Answer::Silent]);
-    founding.overheard(&Message::PreVote { term: Term(3), last: Position::default() });
-    assert!(!begins(&founding), "a candidate may have no data");
-    founding.overheard(&heartbeat());
-    assert!(begins(&founding));
-    let mut founding = third(&[Answer::Accepted]);
-    founding.overheard(&heartbeat());
-    assert!(!begins(&founding), "node 2 was not asked yet");
+    let mut bootstrap = third(&[Answer::Accepted, Answer::Silent]);
+    bootstrap.overheard(&Message::PreVote { term: Term(3), last: Position::default() });
+    assert!(!begins(&bootstrap), "a candidate may have no data");
+    bootstrap.overheard(&heartbeat());
+    assert!(begins(&bootstrap));
+    let mut bootstrap = third(&[Answer::Accepted]);
+    bootstrap.overheard(&heartbeat());
+    assert!(!begins(&bootstrap), "node 2 was not asked yet");
 }
 
 #[test]
 fn a_refusal_counts_across_restarts_however_long_the_refuser_is_down() {
     let refused = third(&[Answer::Refused, Answer::Accepted]);
-    let mut founding = Founding::new(&[NodeId(1), NodeId(2)].into(), refused.refused_by());
-    founding.answered(NodeId(1), Answer::Silent);
-    founding.answered(NodeId(2), Answer::Accepted);
-    founding.overheard(&heartbeat());
-    assert_eq!(founding.decision(), FoundingDecision::Wait(Obstacle::RefusedEarlier(NodeId(1))));
+    let mut bootstrap = Bootstrap::new(&[NodeId(1), NodeId(2)].into(), refused.refused_by());
+    bootstrap.answered(NodeId(1), Answer::Silent);
+    bootstrap.answered(NodeId(2), Answer::Accepted);
+    bootstrap.overheard(&heartbeat());
+    assert_eq!(bootstrap.decision(), BootstrapDecision::Wait(Obstacle::RefusedEarlier(NodeId(1))));
 }
 
 /// A machine of the model. Its member list serves as its cluster id.
@@ -65,7 +65,7 @@ struct Machine {
     has_data: bool,
     secret: bool,
     starts_at: u64,
-    process: Option<Founding>,
+    process: Option<Bootstrap>,
     on_disk: List,
     has_begun: bool,
 }
@@ -108,14 +108,14 @@ fn step(all: &mut BTreeMap<NodeId, Machine>, id: NodeId, second: u64) -> bool {
     let ask = |other: &NodeId| (*other, answer(&all[&id], &all[other], second));
     let answers: Vec<_> = others.iter().map(ask).collect();
     let machine = all.get_mut(&id).unwrap();
-    let start = || Founding::new(&others, &machine.on_disk);
-    let founding = machine.process.get_or_insert_with(start);
+    let start = || Bootstrap::new(&others, &machine.on_disk);
+    let bootstrap = machine.process.get_or_insert_with(start);
     for (other, answer) in answers {
-        founding.answered(other, answer);
+        bootstrap.answered(other, answer);
     }
-    machine.on_disk.clone_from(founding.refused_by());
-    machine.has_begun = begins(founding);
-    matches!(founding.decision(), FoundingDecision::End(_))
+    machine.on_disk.clone_from(bootstrap.refused_by());
+    machine.has_begun = begins(bootstrap);
+    matches!(bootstrap.decision(), BootstrapDecision::End(_))
 }
 
 /// Runs the model, in which machines start, crash and restart. A machine is down for at most

@@ -78,7 +78,7 @@ impl Record {
 
 /// A node's records.
 #[derive(Debug, Default)]
-pub(crate) struct Timeline {
+pub(crate) struct EventLog {
     kinds: BTreeMap<String, VecDeque<Record>>,
     /// The records that are not saved yet; `None` if they were too many, so that all must be saved.
     unsaved: Option<Vec<Record>>,
@@ -96,7 +96,7 @@ pub enum Unsaved {
     All(Vec<Record>),
 }
 
-impl Timeline {
+impl EventLog {
     fn add(&mut self, time_ms: u64, kind: &str, text: &str) {
         let fits = text.char_indices().take_while(|(at, it)| at + it.len_utf8() <= TEXT_BYTES);
         let text = fits.map(|(_, it)| if is_unprintable(it) { '?' } else { it }).collect();

@@ -36,7 +36,7 @@ fn scrub(fs: &MemoryFs, wal: &mut Wal, mut meanwhile: impl FnMut(&mut Wal)) -> L
         let step = scrub.step(fs);
         meanwhile(wal);
         match step {
-            ScrubStep::Doubt(place) => wal.mend(place).unwrap(),
+            ScrubStep::Doubt(place) => wal.repair(place).unwrap(),
             ScrubStep::End => return wal.findings(),
             ScrubStep::Part | ScrubStep::Opened(_) => {}
         }
@@ -87,8 +87,8 @@ fn a_bit_in_a_long_record_is_corrected_by_a_start_a_fetch_and_a_salvage() {
             assert!(salvage(&disk, &IDENTITY).unwrap().after(Position::default()).eq(&entries));
             assert_eq!(open(&disk.copy(), 1 << 20).unwrap().1.entries, entries);
             assert_eq!(wal.fetch(Index(0), Index(1), 1, 1).unwrap().unwrap().entries, entries);
-            let LogFindings { mended, damaged } = wal.findings();
-            assert_eq!((mended.len(), damaged.len()), (1, 0), "{length} bytes, at {offset}");
+            let LogFindings { repaired, damaged } = wal.findings();
+            assert_eq!((repaired.len(), damaged.len()), (1, 0), "{length} bytes, at {offset}");
         }
     }
 }
@@ -97,7 +97,7 @@ fn a_bit_in_a_long_record_is_corrected_by_a_start_a_fetch_and_a_salvage() {
 fn a_start_that_passes_over_a_hole_has_the_same_vote_and_the_same_later_entries() {
     let mut log = eventful();
     log.step(&Step::Crash(Crash::SyncedOnly));
-    log.vouch();
+    log.mark_durable();
     let disk = log.disk;
     let last = log.model.last().index.0;
     let [mut passed, mut refused] = [0, 0];
@@ -140,7 +140,7 @@ fn a_hole_that_may_hide_the_newest_vote_is_refused() {
     spoil(&fs, &path(1), HEADER + RECORD..HEADER + RECORD + 16);
     assert!(matches!(start(&fs.copy(), 3), Err(StoreError::Damaged { .. })));
     wal.save_hard_state(hard(2, 0)).unwrap();
-    wal.vouch().unwrap();
+    wal.mark_durable().unwrap();
     assert_eq!(start(&fs, 3).unwrap().1.hard_state, hard(1, 3), "a mark tells nothing staged");
 }
 
@@ -206,7 +206,7 @@ fn the_scrub_has_a_bit_corrected_and_wider_damage_trimmed() {
                 fs.flip(&path, offset, mask);
                 let found = scrub(&fs, &mut wal, |_| {});
                 let stays = usize::from(mask != 0x10 && path != FIRST);
-                let counts = (found.damaged.len(), found.mended.len());
+                let counts = (found.damaged.len(), found.repaired.len());
                 assert_eq!(counts, (stays, 1 - stays), "{path} at {offset}");
                 if let Some(through) = wal.seal_off_damage().unwrap() {
                     wal.trim(through).unwrap();

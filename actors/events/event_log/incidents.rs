@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{DELETE, EXPIRY, Timeline};
+use super::{DELETE, EXPIRY, EventLog};
 
 /// Deletes and expiries are recorded from this many keys on.
 pub(crate) const LARGE_DELETE: u64 = 100;
@@ -10,7 +10,7 @@ pub(crate) const LARGE_DELETE: u64 = 100;
 /// the same time.
 pub(super) const SERIES_MS: u64 = 2_000;
 
-/// Something that belongs in the timeline.
+/// Something that belongs in the event log.
 #[derive(Debug)]
 pub(crate) enum Incident {
     Plain {
@@ -47,7 +47,7 @@ struct Sum {
     revision: u64,
 }
 
-impl Timeline {
+impl EventLog {
     pub(crate) fn note(&mut self, time_ms: u64, incident: Incident) {
         match incident {
             Incident::Plain { kind, text } => self.add(time_ms, kind, &text),

@@ -1,4 +1,4 @@
-//! Mends sled's file, so that sled reads on after the damage.
+//! Repairs sled's file, so that sled reads on after the damage.
 //!
 //! A single flipped bit is corrected, because the checksum shows where it is. For `quorate recover`,
 //! wider damage is turned into a message that sled skips. The checksums of the pieces and the state's
@@ -18,7 +18,7 @@ use crate::sled_format::{
 const POLYNOMIAL: u32 = 0xedb8_8320;
 const BLOCK: usize = 4_096;
 
-/// What is mended.
+/// What is repaired.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extent {
     /// Flipped bits. A write that a crash has torn stays as it is.
@@ -27,8 +27,8 @@ pub(crate) enum Extent {
     All,
 }
 
-/// Mends the file, if it exists. Returns whether that has changed it.
-pub(crate) fn mend(path: &Path, extent: Extent) -> io::Result<bool> {
+/// Repairs the file, if it exists. Returns whether that has changed it.
+pub(crate) fn repair(path: &Path, extent: Extent) -> io::Result<bool> {
     let file = match File::options().read(true).write(true).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         file => file?,
@@ -38,9 +38,9 @@ pub(crate) fn mend(path: &Path, extent: Extent) -> io::Result<bool> {
         let mut found = Vec::with_capacity(SEGMENT_BYTES);
         (&file).take(SEGMENT).read_to_end(&mut found)?;
         let mut segment = found.clone();
-        mend_segment(&mut segment, extent);
+        repair_segment(&mut segment, extent);
         let blocks = segment.chunks(BLOCK).zip(found.chunks(BLOCK)).zip((start..).step_by(BLOCK));
-        for ((block, _), offset) in blocks.filter(|((mended, found), _)| mended != found) {
+        for ((block, _), offset) in blocks.filter(|((repaired, found), _)| repaired != found) {
             file.write_all_at(block, offset)?;
             is_changed = true;
         }
@@ -48,7 +48,7 @@ pub(crate) fn mend(path: &Path, extent: Extent) -> io::Result<bool> {
     Ok(is_changed)
 }
 
-fn mend_segment(segment: &mut [u8], extent: Extent) {
+fn repair_segment(segment: &mut [u8], extent: Extent) {
     let base = base_of(segment).or_else(|| try_each_bit(segment, SEGMENT_HEAD, base_of));
     let Some(number) = base.map(|base| base / SEGMENT) else { return };
     // Most of the last segment is zeros, in which no message begins.

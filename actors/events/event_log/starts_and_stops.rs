@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::types::NodeId;
 
-use super::{ALARM, NODE, Record, Timeline};
+use super::{ALARM, NODE, Record, EventLog};
 
-/// The timeline of a node's earlier runs.
+/// The event log of a node's earlier runs.
 #[derive(Debug, Default)]
 pub struct Earlier {
     /// The saved records.
@@ -50,23 +50,23 @@ pub(crate) fn stopping(node: NodeId) -> String {
     format!("n{node} is stopping.")
 }
 
-impl Timeline {
-    /// Continues the timeline of the earlier runs.
+impl EventLog {
+    /// Continues the event log of the earlier runs.
     pub(crate) fn after(node: NodeId, Earlier { records, seen_ms }: Earlier) -> Self {
         let end_ms = records.iter().map(|it| it.time_ms.saturating_add(1)).fold(seen_ms, u64::max);
-        let mut timeline = Self::default();
-        records.iter().cloned().for_each(|record| timeline.keep(record));
+        let mut event_log = Self::default();
+        records.iter().cloned().for_each(|record| event_log.keep(record));
         if has_crashed(node, &records) {
             let text =
                 format!("n{node} ended without a recorded stop: a crash, a kill or a fatal error.");
-            timeline.add(end_ms, NODE, &text);
+            event_log.add(end_ms, NODE, &text);
         }
         let alarms = records.iter().filter(|record| record.kind == ALARM);
         let latest: BTreeMap<_, _> = alarms.filter_map(|it| it.text.split_once(' ')).collect();
         for (alarm, _) in latest.into_iter().filter(|(_, news)| news.starts_with(BEGINS)) {
-            timeline.add(end_ms, ALARM, &format!("{alarm} was still on when the node ended."));
+            event_log.add(end_ms, ALARM, &format!("{alarm} was still on when the node ended."));
         }
-        timeline
+        event_log
     }
 }
 

@@ -1,8 +1,8 @@
-//! The first start: when a node without data may found a cluster from its list of members.
+//! The first start: when a node without data may bootstrap a cluster from its list of members.
 //!
-//! Raft keeps one cluster safe, but cannot stop a majority of empty nodes from founding a second
-//! one beside a node that has the data. So an empty node first contacts every node on its list, and
-//! stays out of Raft until [`Founding::decision`] lets it begin.
+//! Raft keeps one cluster safe, but cannot stop a majority of empty nodes from bootstrapping a
+//! second one beside a node that has the data. So an empty node first contacts every node on its
+//! list, and stays out of Raft until [`Bootstrap::decision`] lets it begin.
 //!
 //! **A new store begins only when every listed node has accepted this one.** A silent node may have
 //! the data, so no time limit applies. The rule cannot protect a node that the new nodes do not list.
@@ -40,7 +40,7 @@ pub enum Answer {
 
 /// The decision on whether an empty node may start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FoundingDecision {
+pub enum BootstrapDecision {
     /// Take part in Raft.
     Begin,
     /// Do not vote or serve yet.
@@ -62,15 +62,15 @@ pub enum Obstacle {
 
 /// The answers that an empty node has received from its listed peers.
 #[derive(Clone, Debug)]
-pub struct Founding {
+pub struct Bootstrap {
     /// Each peer's latest answer; `None` until the first attempt has ended.
     answers: BTreeMap<NodeId, Option<Answer>>,
     refused_by: BTreeSet<NodeId>,
     has_heard_leader: bool,
 }
 
-impl Founding {
-    /// Begins a start. `refused_by` is what [`Founding::refused_by`] returned in the previous
+impl Bootstrap {
+    /// Begins a start. `refused_by` is what [`Bootstrap::refused_by`] returned in the previous
     /// start.
     #[must_use]
     pub fn new(others: &BTreeSet<NodeId>, refused_by: &BTreeSet<NodeId>) -> Self {
@@ -111,20 +111,20 @@ impl Founding {
 
     /// Decides whether the node begins, waits or exits.
     #[must_use]
-    pub fn decision(&self) -> FoundingDecision {
+    pub fn decision(&self) -> BootstrapDecision {
         if let Some(node) = self.first_with(Some(Answer::Refused)) {
-            return FoundingDecision::End(node);
+            return BootstrapDecision::End(node);
         }
         if let Some(node) = self.refused_by.first() {
-            return FoundingDecision::Wait(Obstacle::RefusedEarlier(*node));
+            return BootstrapDecision::Wait(Obstacle::RefusedEarlier(*node));
         }
         let missing = self.missing();
         let all_asked = self.first_with(None).is_none();
         if missing.is_empty() || all_asked && self.has_heard_leader {
-            return FoundingDecision::Begin;
+            return BootstrapDecision::Begin;
         }
         let unverified = self.first_with(Some(Answer::Unverified));
-        FoundingDecision::Wait(unverified.map_or(Obstacle::Silent(missing), Obstacle::Unverified))
+        BootstrapDecision::Wait(unverified.map_or(Obstacle::Silent(missing), Obstacle::Unverified))
     }
 
     fn first_with(&self, answer: Option<Answer>) -> Option<NodeId> {
@@ -137,10 +137,10 @@ impl Founding {
     }
 }
 
-/// The founding members, if the log has only the entry that the node wrote from its own list. This
+/// The bootstrap members, if the log has only the entry that the node wrote from its own list. This
 /// excludes a joining node, which has no entry, and a restored node, which has a state.
 #[must_use]
-pub fn founders(boot: &Boot) -> Option<BTreeSet<NodeId>> {
+pub fn bootstrap_members(boot: &Boot) -> Option<BTreeSet<NodeId>> {
     let [Entry { index: Index(1), payload: Payload::Membership(members), .. }] = &*boot.entries
     else {
         return None;
