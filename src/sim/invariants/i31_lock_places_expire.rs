@@ -1,4 +1,4 @@
-//! I31: a place in a lock's queue disappears when its owner's lease expires.
+//! I31: a position in a lock's wait queue disappears when its owner's lease expires.
 //!
 //! Every place has a lease, and no client sees the place after that lease has expired. Time is
 //! measured by the cluster's clock, which stops during an outage. This catches any way of writing a
@@ -58,7 +58,7 @@ impl Invariant for LockPlacesExpire {
     }
 
     fn claim(&self) -> &'static str {
-        "a place in a lock's queue disappears when its owner's lease expires"
+        "a position in a lock's wait queue disappears when its owner's lease expires"
     }
 
     fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {

@@ -19,7 +19,7 @@ impl Invariant for Retention {
 
     fn claim(&self) -> &'static str {
         "the history stays within its limits of size and memory, and evicts no recent change while \
-         they have room"
+         it is below them"
     }
 
     fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {

@@ -28,7 +28,7 @@ impl Invariant for SlowIsNotDead {
     }
 
     fn claim(&self) -> &'static str {
-        "while all disks, links or processors are slow, writes go on, and slow disks cause no election"
+        "while all disks, links or CPUs are slow, writes go on, and slow disks cause no election"
     }
 
     fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {

@@ -23,7 +23,7 @@ pub const ID: &str = "U1";
 
 /// What [`run`] checks.
 pub const CLAIM: &str =
-    "a user's write is executed only if its login and roles allow it at its place in the log";
+    "a user's write is executed only if its login and roles allow it at its position in the log";
 
 const COMMANDS: u64 = 1_000;
 /// A command can be overtaken by this many others.

@@ -24,7 +24,7 @@ pub const AUDITS: [(&str, &str); 11] = [
     (
         "I51",
         "in a healthy cluster, a request needs no retry, and waits only for links, disks, \
-         processors and the documented pauses",
+         CPUs and the documented pauses",
     ),
     ("I52", "the size of a store, and what a write would add to it, are what the model computes"),
     ("I53", "a checkpoint begins when it is due by entries, bytes, time or request, and only then"),
@@ -37,16 +37,16 @@ pub const AUDITS: [(&str, &str); 11] = [
     ),
     (
         "I57",
-        "a connection starts a request only within its window and its room, and does so when it \
-         has both; it answers each one that has started before it closes",
+        "a connection starts a request only within its window and its memory for answers, and \
+         does so when it has both; it answers each one that has started before it closes",
     ),
     (
         "I58",
-        "an item stays in its queue or in a dead one, also through a restore, until it is removed, \
-         or is acknowledged once by the holder of its claim",
+        "an item stays in its queue or in a dead-letter queue, also through a restore, until it is \
+         removed, or is acknowledged once by the holder of its claim",
     ),
     ("I59", "a put to a queue overwrites no item, even after its counter was set back"),
     ("I60", "an item is taken neither before its due time, nor while it has a claim"),
-    ("I61", "a waiter is woken only for a ready item, its own turn, or the end of its place"),
+    ("I61", "a waiter is woken only for a ready item, its own turn, or the loss of its position"),
     ("I62", "no waiter sleeps at a node that has a ready item for it, or knows of its turn"),
 ];
