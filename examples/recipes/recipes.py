@@ -1,4 +1,4 @@
-"""Six jobs in a few lines each, for the manual. Running this file checks their promises.
+"""Nine jobs in a few lines each, for the manual. Running this file checks their promises.
 
 It finds the cluster in QUORATE_ENDPOINTS, and overwrites the keys that the recipes use.
 """
@@ -101,17 +101,14 @@ async def follow_servers(db: quorate.Client, use: Callable[[list[str]], None]) -
 
 
 # begin: election
-async def schedule(db: quorate.Client, name: str) -> None:
-    """Queue one mail a minute, however many programs run this."""
+async def lead(db: quorate.Client, name: str) -> None:
+    """Queue a mail each minute, for as long as this program is the leader."""
     while True:
         try:
             async with db.election("scheduler").campaign(name) as leading:  # Cancelled if lost.
-                await db.put_if("scheduled", "", None)
                 while True:
-                    minute = time.strftime("%Y-%m-%d %H:%M", time.gmtime())  # Sorts as text.
-                    once = Txn().if_held(leading).if_value("scheduled", minute, "<")
-                    await db.queue("mails").put(f"report {minute}", once.put("scheduled", minute))
-                    await asyncio.sleep(60 - time.time() % 60)
+                    await db.queue("mails").put("digest", Txn().if_held(leading))
+                    await asyncio.sleep(60)
         except quorate.QuorateError as error:
             if isinstance(error, quorate.NotExecuted) and not error.may_retry:
                 raise
@@ -119,6 +116,56 @@ async def schedule(db: quorate.Client, name: str) -> None:
 
 
 # end: election
+
+
+# begin: scheduled-job
+async def schedule_reports(db: quorate.Client, seconds: int) -> None:
+    """Queue one report in each period, however many programs run this."""
+    while True:
+        period = int(time.time() // seconds)
+        once = Txn().if_value("scheduled", period, "<").put("scheduled", period)
+        try:
+            await db.put_if("scheduled", 0, None)  # Creates the key if it is absent.
+            await db.transaction(once.enqueue("reports", period))
+            await asyncio.sleep((period + 1) * seconds - time.time())
+        except quorate.QuorateError as error:
+            logging.warning("trying again: %s", error)  # The condition makes that safe.
+            await asyncio.sleep(1)
+
+
+# end: scheduled-job
+
+
+# begin: login-sessions
+async def log_in(db: quorate.Client, session: str, user: str) -> None:
+    """Start a session that ends after 30 minutes without use."""
+    await db.put(f"login/{session}", user, ttl=1800)
+
+
+async def user_of(db: quorate.Client, session: str) -> str | None:
+    """Return the session's user, and restart its 30 minutes."""
+    entry = await db.get(f"login/{session}")
+    return entry.text if entry and await db.touch(entry.key) else None
+
+
+# end: login-sessions
+
+
+# begin: unique-index
+async def set_email(db: quorate.Client, user: str, email: str) -> bool:
+    """Set a user's address. Return false if another user has it."""
+    record, index = f"user/{user}", f"email/{email}"
+    while not (owner := await db.get(index)):
+        old = await db.get(record)
+        txn = Txn().if_absent(index).if_unchanged(record, old.mod_revision if old else 0)
+        if old:
+            txn.delete(f"email/{old.text}")
+        if await db.transaction(txn.put(record, email).put(index, user)):
+            return True
+    return owner.text == user
+
+
+# end: unique-index
 
 
 @contextlib.asynccontextmanager
@@ -194,12 +241,56 @@ async def check_registration(db: quorate.Client) -> None:
 
 
 async def check_election(db: quorate.Client) -> None:
-    """Two schedulers queue no report twice."""
-    await db.transaction(Txn().delete_range(prefix="queue/mails/").delete("scheduled"))
-    async with db.view("queue/mails/") as mails, running(schedule(db, "a"), schedule(db, "b")):
+    """Only the leader queues a mail."""
+    await db.delete_range(prefix="queue/mails/")
+    async with db.view("queue/mails/") as mails, running(lead(db, "a"), lead(db, "b")):
         await until(mails.entries)
-    reports = [entry.text async for entry in db.scan("queue/mails/")]
-    assert len(reports) == len(set(reports))
+        while len(await db.election("scheduler").candidates()) < 2:  # noqa: ASYNC110 - no event
+            await asyncio.sleep(0.05)
+        assert (await db.queue("mails").count())[0] == 1
+
+
+async def check_scheduled_job(db: quorate.Client) -> None:
+    """No period gets two reports, and reports go on when a scheduler stops."""
+    await db.transaction(Txn().delete_range(prefix="queue/reports/").delete("scheduled"))
+    periods = []
+
+    async def take_two() -> None:
+        for _ in range(2):
+            async with await db.queue("reports").take() as report:
+                periods.append(int(report.text))
+                await report.acknowledge()
+
+    async with running(schedule_reports(db, 1)):
+        async with running(schedule_reports(db, 1)):
+            await take_two()
+        await take_two()
+    assert periods == sorted(set(periods))
+
+
+async def check_login_sessions(db: quorate.Client) -> None:
+    """Use extends a session, but does not bring it back after a logout."""
+    await log_in(db, "7f3a", "ann")
+    before = await db.get("login/7f3a")
+    assert await user_of(db, "7f3a") == "ann"
+    after = await db.get("login/7f3a")
+    assert before is not None
+    assert after is not None
+    assert after.lease
+    assert after.mod_revision > before.mod_revision
+    await db.delete("login/7f3a")
+    assert await user_of(db, "7f3a") is None
+
+
+async def check_unique_index(db: quorate.Client) -> None:
+    """Of ten users, one gets an address. It is free again when that user changes it."""
+    await db.transaction(Txn().delete_range(prefix="user/").delete_range(prefix="email/"))
+    got = await asyncio.gather(*[set_email(db, str(n), "a@example.org") for n in range(10)])
+    assert sum(got) == 1
+    winner = str(got.index(True))
+    assert await set_email(db, winner, "a@example.org")
+    assert await set_email(db, winner, "b@example.org")
+    assert await set_email(db, "late", "a@example.org")
 
 
 async def main() -> None:
@@ -212,6 +303,9 @@ async def main() -> None:
             check_worker,
             check_registration,
             check_election,
+            check_scheduled_job,
+            check_login_sessions,
+            check_unique_index,
         ):
             await asyncio.wait_for(check(db), 120)
             print(check.__name__.removeprefix("check_"), "ok")

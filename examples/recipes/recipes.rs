@@ -1,10 +1,10 @@
-//! Six common jobs. The manual's pages in `docs/recipes` show the lines between the marks.
+//! Nine common jobs. `docs/recipes.md` explains them, and shows their Python versions.
 //!
 //! `cargo run --example recipes` tries each on the empty cluster that `QUORATE_ENDPOINTS` names.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_client::{Builder, Client, Error, Held, LockError, Store, Txn, View};
+use quorate_client::{Builder, Client, Error, Expect, Held, LockError, Relation, Store, Txn, View};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -91,8 +91,8 @@ fn addresses(services: &View) -> Vec<String> {
 // end: registration
 
 // begin: election
-async fn schedule(client: &Client, name: &str) -> Error {
-    let lead = async |leading: &Held| -> Result<(), LockError> {
+async fn lead(client: &Client, name: &str) -> Error {
+    let work = async |leading: &Held| -> Result<(), LockError> {
         // The cluster checks the leadership in the same step, so a former leader queues nothing.
         let guard = Txn::new().if_held(leading);
         while client.queue("mails").put_if("digest", guard.clone()).await?.number.is_some() {
@@ -101,13 +101,74 @@ async fn schedule(client: &Client, name: &str) -> Error {
         Ok(())
     };
     loop {
-        match client.election("scheduler").try_run(name, lead).await {
+        match client.election("scheduler").try_run(name, work).await {
             Err(LockError::Client(why)) if why.is_certain() && !why.may_retry() => return why,
             _ => sleep(Duration::from_secs(1)).await, // lost, or an outage: campaign again
         }
     }
 }
 // end: election
+
+// begin: scheduled-job
+/// Queues one report in each period, however many programs run this.
+async fn schedule_reports(store: &Store, seconds: u64) {
+    let now = || UNIX_EPOCH.elapsed().unwrap_or_default();
+    loop {
+        let period = now().as_secs() / seconds;
+        let once = Txn::new()
+            .if_number("scheduled", Relation::Less, period.cast_signed())
+            .put("scheduled", period.to_string())
+            .enqueue("reports", period.to_string());
+        let attempt = async {
+            let _ = store.put_if("scheduled", Expect::Absent, "0").await?;
+            store.transaction(once).await
+        };
+        if let Err(error) = attempt.await {
+            eprintln!("trying again: {error}"); // the condition makes that safe
+            sleep(Duration::from_secs(1)).await;
+        } else {
+            sleep(Duration::from_secs((period + 1) * seconds).saturating_sub(now())).await;
+        }
+    }
+}
+// end: scheduled-job
+
+// begin: login-sessions
+/// Starts a session that ends after 30 minutes without use.
+async fn log_in(store: &Store, session: &str, user: &str) -> Result<(), Error> {
+    store.put_with_ttl(format!("login/{session}"), user, Duration::from_secs(1800)).await?;
+    Ok(())
+}
+
+/// Returns the session's user, and restarts its 30 minutes.
+async fn user_of(store: &Store, session: &str) -> Result<Option<String>, Error> {
+    let Some(entry) = store.get(format!("login/{session}")).await? else { return Ok(None) };
+    let still_exists = store.touch(&entry.key).await?;
+    Ok(entry.text().filter(|_| still_exists).map(String::from))
+}
+// end: login-sessions
+
+// begin: unique-index
+/// Sets a user's address. Returns false if another user has it.
+async fn set_email(store: &Store, user: &str, email: &str) -> Result<bool, Error> {
+    let record = format!("user/{user}");
+    let index = format!("email/{email}");
+    loop {
+        if let Some(owner) = store.get(&index).await? {
+            return Ok(owner.text() == Some(user));
+        }
+        let old = store.get(&record).await?;
+        let revision = old.as_ref().map_or(0, |old| old.mod_revision);
+        let mut txn = Txn::new().if_absent(&index).if_mod_revision(&record, revision);
+        if let Some(old) = old {
+            txn = txn.delete(format!("email/{}", old.text().unwrap_or_default()));
+        }
+        if store.transaction(txn.put(&record, email).put(&index, user)).await?.succeeded {
+            return Ok(true);
+        }
+    }
+}
+// end: unique-index
 
 type Checked = Result<(), Box<dyn std::error::Error>>;
 
@@ -120,7 +181,10 @@ async fn main() -> Checked {
     check_worker(&client).await?;
     check_registration(&client).await?;
     check_election(&client).await?;
-    println!("all six recipes keep their promises");
+    check_scheduled_job(&client).await?;
+    check_login_sessions(&client.store()).await?;
+    check_unique_index(&client.store()).await?;
+    println!("all nine recipes keep their promises");
     Ok(client.close().await?)
 }
 
@@ -205,8 +269,58 @@ async fn check_election(client: &Client) -> Checked {
         Ok(())
     };
     tokio::select! {
-        error = schedule(client, "one") => Err(error.into()),
-        error = schedule(client, "other") => Err(error.into()),
+        error = lead(client, "one") => Err(error.into()),
+        error = lead(client, "other") => Err(error.into()),
         checked = check => checked,
     }
+}
+
+async fn take_two_reports(client: &Client) -> Result<Vec<Vec<u8>>, LockError> {
+    let mut periods = Vec::new();
+    for _ in 0..2 {
+        let report = client.queue("reports").take().await?;
+        periods.push(report.value().to_vec());
+        report.acknowledge().await?;
+    }
+    Ok(periods)
+}
+
+async fn check_scheduled_job(client: &Client) -> Checked {
+    let store = client.store();
+    let check = async {
+        let mut periods: Vec<Vec<u8>> = tokio::select! {
+            () = schedule_reports(&store, 1) => panic!("a scheduler has ended"),
+            taken = take_two_reports(client) => taken?,
+        };
+        periods.extend(take_two_reports(client).await?); // from the remaining scheduler
+        assert!(periods.is_sorted_by(|a, b| a < b), "no period gets two reports");
+        Ok(())
+    };
+    tokio::select! {
+        () = schedule_reports(&store, 1) => panic!("a scheduler has ended"),
+        checked = check => checked,
+    }
+}
+
+async fn check_login_sessions(store: &Store) -> Checked {
+    log_in(store, "7f3a", "ann").await?;
+    let before = store.get("login/7f3a").await?.ok_or("the session is missing")?;
+    assert_eq!(user_of(store, "7f3a").await?.as_deref(), Some("ann"));
+    let after = store.get("login/7f3a").await?.ok_or("the session is missing")?;
+    assert!(after.lease != 0 && after.mod_revision > before.mod_revision);
+    store.delete("login/7f3a").await?;
+    assert_eq!(user_of(store, "7f3a").await?, None);
+    Ok(())
+}
+
+async fn check_unique_index(store: &Store) -> Checked {
+    let email = "a@example.org";
+    let (ann, bob) =
+        tokio::try_join!(set_email(store, "ann", email), set_email(store, "bob", email))?;
+    assert_ne!(ann, bob, "exactly one user gets the address");
+    let (winner, loser) = if ann { ("ann", "bob") } else { ("bob", "ann") };
+    assert!(set_email(store, winner, email).await?);
+    assert!(set_email(store, winner, "b@example.org").await?);
+    assert!(set_email(store, loser, email).await?, "the old address is free again");
+    Ok(())
 }

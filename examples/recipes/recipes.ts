@@ -1,4 +1,4 @@
-// The manual's six jobs in TypeScript. `main` runs each against QUORATE_ENDPOINTS, and checks it.
+// The manual's nine jobs in TypeScript. `main` runs each against QUORATE_ENDPOINTS, and checks it.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -72,7 +72,7 @@ async function listed(db: Client, address: string, serve: (all: () => string[]) 
 
 // begin: election
 /** Queues a mail each minute while it leads, until the signal is aborted. Then it throws. */
-async function schedule(db: Client, me: string, signal: AbortSignal) {
+async function lead(db: Client, me: string, signal: AbortSignal) {
   for (;;) {
     await using leading = await db.election("scheduler").campaign(me, { signal });
     while (!leading.isLost) {
@@ -85,6 +85,54 @@ async function schedule(db: Client, me: string, signal: AbortSignal) {
   }
 }
 // end: election
+
+// begin: scheduled-job
+/** Queues one report in each period, however many programs run this. Throws when aborted. */
+async function scheduleReports(db: Client, ms: number, signal: AbortSignal) {
+  for (;;) {
+    const period = Math.floor(Date.now() / ms);
+    const once = new Txn().ifValue("scheduled", period, "<").put("scheduled", `${period}`);
+    let next = (period + 1) * ms;
+    try {
+      await db.putIf("scheduled", "0", null); // creates the key if it is absent
+      await db.transaction(once.enqueue("reports", `${period}`).otherwise());
+    } catch (error) {
+      console.error("trying again:", error); // the condition makes that safe
+      next = Date.now() + 1000;
+    }
+    await sleep(Math.max(next - Date.now(), 0), undefined, { signal });
+  }
+}
+// end: scheduled-job
+
+// begin: login-sessions
+/** Starts a session that ends after 30 minutes without use. */
+async function logIn(db: Client, session: string, user: string) {
+  await db.put(`login/${session}`, user, { ttl: 1_800_000 });
+}
+
+/** Returns the session's user, and restarts its 30 minutes. */
+async function userOf(db: Client, session: string): Promise<string | null> {
+  const entry = await db.get(`login/${session}`);
+  return entry && (await db.touch(entry.key)) ? entry.text : null;
+}
+// end: login-sessions
+
+// begin: unique-index
+/** Sets a user's address. Returns false if another user has it. */
+async function setEmail(db: Client, user: string, email: string): Promise<boolean> {
+  const [record, index] = [`user/${user}`, `email/${email}`];
+  for (;;) {
+    const owner = await db.get(index);
+    if (owner) return owner.text === user;
+    const old = await db.get(record);
+    const txn = new Txn().ifAbsent(index).ifUnchanged(record, old?.modRevision ?? 0);
+    if (old) txn.delete(`email/${old.text}`);
+    txn.put(record, email).put(index, user);
+    if ((await db.transaction(txn.otherwise())).succeeded) return true;
+  }
+}
+// end: unique-index
 
 async function until(condition: () => boolean | Promise<boolean>) {
   const limit = performance.now() + 60_000;
@@ -128,8 +176,8 @@ async function main() {
     await until(async () => (await mails.count()).items > items);
     assert.equal((await mails.count()).items, items + 1);
   };
-  const withRival = () => during((signal) => schedule(db, "b", signal), onlyOneQueues);
-  await during((signal) => schedule(db, "a", signal), withRival);
+  const withRival = () => during((signal) => lead(db, "b", signal), onlyOneQueues);
+  await during((signal) => lead(db, "a", signal), withRival);
 
   const sent: string[] = [];
   const send = async (mail: string) => {
@@ -142,7 +190,36 @@ async function main() {
 
   await listed(db, id, (all) => until(() => all().includes(id)));
   assert.equal(await db.get(`services/mail/${id}`), null);
-  console.log("all six recipes hold");
+
+  const periods: number[] = [];
+  const takeTwo = async () => {
+    for (const goal = periods.length + 2; periods.length < goal; ) {
+      const report = await db.queue("reports").take();
+      assert.ok(report);
+      periods.push(Number(report.text));
+      await report.acknowledge();
+    }
+  };
+  const scheduler = (signal: AbortSignal) => scheduleReports(db, 1000, signal);
+  await during(scheduler, () => during(scheduler, takeTwo).then(takeTwo));
+  assert.equal(new Set(periods).size, 4, "no period gets two reports");
+
+  await logIn(db, id, "ann");
+  const before = await db.get(`login/${id}`);
+  assert.equal(await userOf(db, id), "ann");
+  const after = await db.get(`login/${id}`);
+  assert.ok(before && after?.lease && after.modRevision > before.modRevision);
+  await db.delete(`login/${id}`);
+  assert.equal(await userOf(db, id), null);
+
+  const email = `${id}@example.org`;
+  const got = await Promise.all([ann, bob].map((user) => setEmail(db, user, email)));
+  assert.equal(got.filter(Boolean).length, 1);
+  const [winner, loser] = got[0] ? [ann, bob] : [bob, ann];
+  assert.ok(await setEmail(db, winner, email));
+  assert.ok(await setEmail(db, winner, `new-${email}`));
+  assert.ok(await setEmail(db, loser, email), "the old address is free again");
+  console.log("all nine recipes hold");
 }
 
 await main();

@@ -142,4 +142,4 @@ def test_the_recipes_keep_their_promises():
         }
         command = [sys.executable, REPOSITORY / "examples/recipes/recipes.py"]
         printed = subprocess.check_output(command, env={**os.environ, **variables}, text=True)
-    assert printed.count(" ok\n") == 6
+    assert printed.count(" ok\n") == 9
