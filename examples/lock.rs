@@ -29,7 +29,7 @@ async fn main() -> Result<()> {
 /// Bob gets the lock when Ann loses it. Ann's late write is not executed.
 async fn lock(ann: &Client, bob: &Client) -> Result<()> {
     let held = ann.lock("report").holder("ann").acquire().await?;
-    println!("ann holds the lock, with the fencing number {}", held.fence());
+    println!("ann holds the lock, with the fencing token {}", held.fence());
     assert!(held.transaction(Txn::new().put("report", "1")).await?.succeeded);
 
     assert!(bob.lock("report").holder("bob").try_acquire().await?.is_none());
@@ -38,7 +38,7 @@ async fn lock(ann: &Client, bob: &Client) -> Result<()> {
     bob.lease_revoke(held.lease().number()).await?;
     // `try_run` cancels the work if the lock is lost, and lets it fail with any error.
     let next_report = async |held: &Held| -> Result<()> {
-        println!("bob takes the lock from ann, with the fencing number {}", held.fence());
+        println!("bob takes the lock from ann, with the fencing token {}", held.fence());
         let report = bob.store().get("report").await?.ok_or("there is no report")?;
         let number: u32 = str::from_utf8(&report.value)?.parse()?;
         let next = Txn::new().put("report", (number + 1).to_string());

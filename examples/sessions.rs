@@ -59,11 +59,11 @@ async fn connect(nodes: &[Node]) -> Result<Client> {
     Ok(builder.deadline(Duration::from_secs(60)).connect().await?)
 }
 
-/// Waits for a leader, and returns its place in `nodes`.
+/// Waits for a leader, and returns its position in `nodes`.
 async fn leader(nodes: &[Node]) -> usize {
     loop {
         match nodes.iter().position(Node::is_leader) {
-            Some(place) => return place,
+            Some(position) => return position,
             None => sleep(POLL).await,
         }
     }

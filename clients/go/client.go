@@ -10,7 +10,7 @@ import (
 )
 
 // askAgainAfter is how long writes are sent without an idempotency key after the servers have
-// refused a session. The cluster may be in the middle of a move from etcd, or have no room for one.
+// refused a session. The cluster may be in the middle of a move from etcd, or be too full for one.
 const askAgainAfter = 10 * time.Second
 
 // A client holds the sessions of one connection.

@@ -21,7 +21,7 @@ const (
 type node struct {
 	address string
 	calls   map[*call]bool
-	// hasAbandoned says that a call was given up since the node was last heard. gRPC discards the
+	// hasAbandoned says that a call was cancelled since the node was last heard. gRPC discards the
 	// answer to such a call, so a probe must show that the node is alive.
 	hasAbandoned bool
 	quietSince   time.Time

@@ -25,10 +25,10 @@ type writeKind struct {
 	isRepeatable bool
 	// isOfLine marks lock and election calls.
 	isOfLine bool
-	// waits says that the call joins the line of waiters for a lock or election, and is answered when
-	// it is first in that line.
+	// waits says that the call joins the wait queue of a lock or election, and is answered when
+	// it is first in that queue.
 	waits bool
-	// releases says that the call leaves a line.
+	// releases says that the call leaves a wait queue.
 	releases bool
 }
 

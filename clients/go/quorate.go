@@ -1,15 +1,3 @@
-// Package quorate adds exactly-once writes to etcd's own Go client:
-//
-//	config.DialOptions = append(config.DialOptions, quorate.ExactlyOnce())
-//
-// Each write, lock and unlock gets an idempotency key of its own, and is sent again under that key
-// until a node answers or the context ends. The cluster executes a key at most once.
-//
-// If a server has no sessions, as with etcd, each write is sent only once. With RequireProtection,
-// it is not sent at all.
-//
-// Reads and writes avoid a node that has stopped answering. The package does not import etcd's
-// client, so it works with any version of that client.
 package quorate
 
 import (

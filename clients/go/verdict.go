@@ -28,7 +28,7 @@ const (
 	invalid
 	// unserved means not executed, because the server does not have the method.
 	unserved
-	// displaced means that the key has no place in the line of a lock, and will never get one.
+	// displaced means that the key is not in the wait queue of a lock, and will never be.
 	displaced
 	// lost means perhaps executed, and that another attempt may get the answer.
 	lost

@@ -7,7 +7,7 @@ import (
 )
 
 // holdFor is how long a waiter for a lock keeps its id unacknowledged. After that time it has
-// either joined the line of waiters, or it gets a new idempotency key.
+// either joined the wait queue, or it gets a new idempotency key.
 const holdFor = 10 * time.Second
 
 // A window hands out the ids of a session's writes. The session keeps only the replies with the
@@ -38,7 +38,7 @@ func newWindow(size uint64) *window {
 	return &window{places: make(chan struct{}, size), early: map[uint64]bool{}}
 }
 
-// enter waits for a place, and returns a new id. The caller must pass it to leave.
+// enter waits for a slot, and returns a new id. The caller must pass it to leave.
 func (w *window) enter(ctx context.Context) (uint64, error) {
 	select {
 	case w.places <- struct{}{}:
@@ -62,7 +62,7 @@ func (w *window) leave(id uint64) {
 	}
 }
 
-// leaveAndHold frees the place of a write that is still open. Call release when it has ended.
+// leaveAndHold frees the slot of a write that is still open. Call release when it has ended.
 func (w *window) leaveAndHold(id uint64) (release func()) {
 	w.mutex.Lock()
 	held := &hold{acknowledged: w.finished, until: time.Now().Add(holdFor)}

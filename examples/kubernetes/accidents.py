@@ -67,4 +67,4 @@ def clean_up_a_full_store(machine: Machine, store: Store, control_plane: Control
     machine.wait_for("a renewed lease", lambda: api.call("GET", MANAGER_LEASE)["spec"] != full)
     delete_namespace(machine, api)
     api.call("POST", "/api/v1/namespaces", {"metadata": {"name": "later"}})
-    say("on a full store the controller manager kept its lease, and a deleted namespace made room")
+    say("on a full store the controller manager kept its lease; a deleted namespace freed quota")

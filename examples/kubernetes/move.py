@@ -78,7 +78,7 @@ class Move:
         self._new_etcd.restore("snapshot.db")
         self._new_etcd.start()
         self._control_plane.start_api_servers(self._new_etcd)
-        say(f"the way back through a snapshot took {time.monotonic() - started:.1f} s")
+        say(f"the return to etcd through a snapshot took {time.monotonic() - started:.1f} s")
         self._check_state(*before, "etcd")
 
     def scale(self, replicas: int) -> None:

@@ -1,4 +1,4 @@
-"""What the scripts share: the command line, the timeline and the cleanup."""
+"""What the scripts share: the command line, the event log and the cleanup."""
 
 import argparse
 import shutil
@@ -22,7 +22,7 @@ SKIPPED = 77
 
 
 def say(text: str) -> None:
-    """Prints a line of the timeline."""
+    """Prints a line of the event log."""
     print(f"{time.monotonic() - STARTED:5.1f} s  {text}", flush=True)
 
 

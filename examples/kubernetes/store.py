@@ -111,10 +111,10 @@ class Store:
         self._machine.stop(node.name)
         self.start(node)
 
-    def limit(self, room_bytes: int) -> None:
-        """Restarts the nodes with a quota that leaves this much room."""
+    def limit(self, free_bytes: int) -> None:
+        """Restarts the nodes with a quota that leaves this many bytes free."""
         size = int(self.leader().api.call("GET", "/v1/status")["size_bytes"])
-        self.settings += f"\n[storage]\nquota_bytes = {size + room_bytes}\n"
+        self.settings += f"\n[storage]\nquota_bytes = {size + free_bytes}\n"
         self.write_config()
         for node in self.nodes:
             self.restart(node)

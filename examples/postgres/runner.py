@@ -1,4 +1,4 @@
-"""What both scripts share: the command line, the timeline and the cleanup."""
+"""What both scripts share: the command line, the event log and the cleanup."""
 
 import argparse
 import shutil
@@ -19,7 +19,7 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def say(text: str) -> None:
-    """Prints a line of the timeline."""
+    """Prints a line of the event log."""
     print(f"{time.monotonic() - STARTED:5.1f} s  {text}", flush=True)
 
 

@@ -108,7 +108,7 @@ impl Builder {
     }
 
     /// Names the cluster, as `cluster.name` in its configuration. Nodes of any other cluster are
-    /// passed over, with a warning in the log.
+    /// skipped, with a warning in the log.
     ///
     /// By default the client keeps the name of the first cluster that it reaches. Calls fail with
     /// `bad_request` if the endpoints that answer at that time belong to different clusters.
@@ -152,6 +152,9 @@ impl Builder {
 
     /// Whether the client also uses the members that are not among its endpoints, so that one
     /// address is enough. It follows a redirect to the leader in any case. Default: true.
+    ///
+    /// A node at a learned address must report the same store id as the endpoints. If the node at
+    /// the leader's address does not, the client goes through a follower.
     #[must_use]
     pub fn learn_members(mut self, learn: bool) -> Self {
         self.config.learning = if learn { Learning::Always } else { Learning::Never };

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::deliver_outcomes::{Outcomes, Reply};
 use crate::driver::{Command, Connection};
 use crate::error::{result, stopped};
-use crate::give_up_in_outage::GIVEN_UP;
+use crate::give_up_in_outage::OUTAGE_REASON;
 use crate::guarded_block::{Block, writes};
 use crate::last_resort::LastResort;
 use crate::link::Credentials;
@@ -315,10 +315,10 @@ impl Client {
     /// # Errors
     /// See [`Client::call`]. The session then expires after its time to live.
     pub async fn close(self) -> Result<(), Error> {
-        let given_up = || Err(Error::Unreachable { reason: GIVEN_UP.to_owned() });
+        let outage = || Err(Error::Unreachable { reason: OUTAGE_REASON.to_owned() });
         self.unless_out_of_service(self.call(Op::Bye, None))
             .await
-            .unwrap_or_else(given_up)
+            .unwrap_or_else(outage)
             .map(drop)
     }
 

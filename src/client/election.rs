@@ -20,7 +20,7 @@ use crate::{Client, Error, View};
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
 /// let election = client.election("scheduler");
 /// election.run("10.0.0.7:7000", async |leading| {
-///     println!("elected, with fencing number {}", leading.fence());
+///     println!("elected, with fencing token {}", leading.fence());
 ///     std::future::pending::<()>().await; // cancelled if the leadership is lost
 /// }).await?;
 /// # Ok(())

@@ -16,7 +16,7 @@ const LONG: Duration = Duration::from_secs(3);
 const STEADY: Duration = Duration::from_secs(1);
 
 /// The error text when the client stops waiting for a call.
-pub(crate) const GIVEN_UP: &str = "no node has served this client for 3 s";
+pub(crate) const OUTAGE_REASON: &str = "no node has served this client for 3 s";
 
 /// Measures how long no node has served a client.
 #[derive(Debug)]

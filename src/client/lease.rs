@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
-use crate::give_up_in_outage::GIVEN_UP;
+use crate::give_up_in_outage::OUTAGE_REASON;
 use crate::guarded_block::{Block, outside_blocks};
 use crate::last_resort::{OwedRevocation, may_exit_unnoticed};
 use crate::lease_deadline::LeaseDeadline;
@@ -236,7 +236,7 @@ impl Lease {
         let first_attempt = self.end(None);
         match self.client.unless_out_of_service(first_attempt).await {
             Some(outcome) => outcome.unwrap_or_else(|_| Err(stopped(true))),
-            None => Err(Error::Unknown { session: 0, id: 0, reason: GIVEN_UP.to_owned() }),
+            None => Err(Error::Unknown { session: 0, id: 0, reason: OUTAGE_REASON.to_owned() }),
         }
     }
 

@@ -60,8 +60,19 @@
 //! | [`Client::queue`] | work items that return to the queue if their worker dies |
 //!
 //! # Managing a cluster
-//! [`Client::add_member`], [`Client::replace_member`], [`Client::remove_member`],
-//! [`Client::transfer_leadership`] and [`Client::save_backup`] do what the `quorate` command does.
+//! With tokens, these methods need the role `operator`. [`Client::with_deadline`] returns a handle
+//! whose calls may take longer.
+//!
+//! | command | method |
+//! |---|---|
+//! | `quorate member add` | [`Client::add_member`] |
+//! | with `--standby`, with `--wait` | [`Client::add_standby`], [`Client::await_voter`] |
+//! | `quorate member promote`, `remove` | [`Client::promote_member`], [`Client::remove_member`] |
+//! | `quorate member replace`, `set` | [`Client::replace_member`], [`Client::move_member`] |
+//! | `--force` | [`Safety::Forced`]. Only the command can force a move |
+//! | `quorate leader transfer` | [`Client::transfer_leadership`] |
+//! | `quorate backup save` | [`Client::save_backup`] |
+//! | with `--stale` | [`Client::save_stale_backup`] |
 //!
 //! # Executors
 //! A client runs all its tasks on the tokio runtime in which it was started, whichever runtime calls
@@ -69,14 +80,35 @@
 //! uses a background thread that all such clients share, so its futures also work with any other
 //! executor.
 //!
+//! The tests run on tokio's multi-thread and current-thread runtimes, and on the workers of
+//! actix-web, which may all share one client. If a current-thread runtime runs only inside
+//! `block_on`, calls work, but leases are not renewed between them. A client that is started in a
+//! `#[tokio::test]` stops at the end of that test.
+//!
 //! # Security
 //! [`Builder::token_file`] names the access token, and [`Builder::ca`] turns TLS on. Both files may
 //! be replaced while the program runs. [`Builder::from_env`] takes them from the environment.
 //! [`Client::create_token`] creates tokens for other clients, for some keys or for all.
 //!
+//! For an `https://` endpoint without a CA, the client trusts the system's CAs, or those in the
+//! file that `SSL_CERT_FILE` names. The Cargo features `ring` (the default) and `aws-lc-rs` choose
+//! the provider for rustls. Without either, the client uses the provider that the program has given
+//! rustls.
+//!
 //! # Traces
-//! Each call is a `tracing` span `quorate.call`, a child of the caller's span. It has the operation,
-//! the attempts and the outcome, and no key, value or token.
+//! Each call is a `tracing` span `quorate.call`, at level `info` with the target `quorate_client`.
+//! It is a child of the caller's span, and lasts as long as the call.
+//!
+//! | field | value |
+//! |---|---|
+//! | `db.operation.name` | the operation's name in the protocol, such as `put` |
+//! | `quorate.attempts` | how often the call was sent to a node |
+//! | `quorate.outcome` | `done`, `refused`, `unknown`, or `cancelled` if its future was dropped |
+//! | `db.response.status_code` | the code of a refusal, such as `permission_denied` |
+//!
+//! A cancelled write may still be executed. A span has no key, value, token or error message. Locks
+//! and queues show the calls that they make. Watches, waiting and automatic renewals have no spans.
+//! Without a subscriber, tracing allocates nothing, reads no clock, and writes nothing to `log`.
 //!
 //! # The three outcomes of a call
 //! * `Ok`: the call was executed, once.
@@ -86,6 +118,45 @@
 //!
 //! The rules for ids, retries, backoff and failover are in [`quorate_protocol::client`]. This crate
 //! adds the socket, the clock and the result types.
+//!
+//! # Features
+//!
+//! - reads and writes: `Store::get`, `put`, `delete`, `delete_all`, `increment`; `Client::append`,
+//!   `get_stale`
+//! - conditional writes: `Store::put_if`, `delete_if`, `update`
+//! - transactions: `Store::transaction` with a `Txn`
+//! - scans: `Store::scan`, `scan_at`
+//! - scans with a limit or keys only: `Scan::limit`, `keys_only`
+//! - keys that expire: `Store::put_with_ttl`, `put_if_with_ttl`
+//! - counters that expire: `Store::increment_with_ttl`
+//! - time left: `Store::ttl`, `touch`, `touch_with_ttl`
+//! - payments: `Store::spend`
+//! - starting without the cluster: `Builder::start`
+//! - failover: automatic, until `Builder::deadline`
+//! - unknown outcomes: `Client::resolve`, `Error::may_resolve`
+//! - watches: `Store::watch`; `Client::watch` can start at a revision
+//! - following a range: `Store::follow`
+//! - views: `Client::view`
+//! - leases: `Client::lease`, `lease_of`
+//! - claims on a lease: `Lease::put_if`
+//! - lost leases: `Lease::lost`, `is_lost`, `during`
+//! - registrations: `Client::register`
+//! - locks: `Client::lock`, then `acquire`, `run`, `run_fallible` or `try_run`
+//! - trying a lock: `Lock::try_acquire`, `acquire_within`
+//! - elections: `Client::election`, then `campaign`, `run`, `leader` or `leaders`;
+//!   `Leaders::changed`
+//! - queues: `Client::queue`, then `put`, `put_if`, `take` or `try_take`; `Taken::acknowledge`,
+//!   `acknowledge_if`, `give_back`
+//! - retries in queues: `Queue::retry_delay`, `max_attempts`, `dead`, `put_after`;
+//!   `Taken::attempts`, `give_back_after`, `fail`, `last_error`, `give_back_untried`
+//! - pipelines: `Txn::enqueue`, `enqueue_after`, `acknowledge`; `Taken::acknowledge_with`,
+//!   `acknowledge_and_take`
+//! - looking into a queue: `Queue::counts`, `items`, `cancel`; `Client::queues`, `queue_items`
+//! - closing: `Client::close` ends the session; the tasks end when the last clone is dropped
+//! - settings from the environment: `Builder::from_env`
+//! - changing the token: `Builder::token_file`
+//! - changing the CA: `Builder::ca`
+//! - reasons for reconnects: the `log` crate, at level `info`
 
 mod access;
 mod backup;

@@ -144,7 +144,7 @@ impl Lock {
     ///
     /// # Errors
     /// If joining the queue fails; see [`Client::call`]. After joining, the call waits through
-    /// outages. `too_large` if the node has no room for another wait. The error is never
+    /// outages. `too_large` if the node is at its limit of waits. The error is never
     /// [`Error::Unknown`].
     pub async fn acquire(&self) -> Result<Held, Error> {
         self.queue.acquire(&self.holder).await

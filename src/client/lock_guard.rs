@@ -44,8 +44,8 @@ pub enum LockError {
 ///
 /// # Limits
 /// * A paused program can still write to *other* systems when it resumes. Those systems must reject
-///   fencing numbers lower than one they have seen.
-/// * Fencing numbers can go back if the store is restored from an older backup.
+///   fencing tokens lower than one they have seen.
+/// * Fencing tokens can go back if the store is restored from an older backup.
 #[derive(Debug)]
 #[must_use = "dropping this value releases the lock or the leadership"]
 pub struct Held {
@@ -78,7 +78,7 @@ impl Held {
         self
     }
 
-    /// The fencing number, which is higher than that of every earlier holder. It is the revision at
+    /// The fencing token, which is higher than that of every earlier holder. It is the revision at
     /// which the holder joined the queue.
     #[must_use]
     pub fn fence(&self) -> u64 {

@@ -199,7 +199,7 @@ impl Queue {
     ///
     /// # Errors
     /// If the first attempt fails; see [`Client::call`]. After that, the call waits through outages.
-    /// It also waits while a full store has no room for one more claim, and logs a warning.
+    /// It also waits while a full store has no quota for one more claim, and logs a warning.
     pub async fn take(&self) -> Result<Taken, Error> {
         loop {
             if let Some(taken) = self.take_until(Limit::default()).await? {
@@ -212,7 +212,7 @@ impl Queue {
     /// short `time` is, which may take a second. Zero is the same as [`try_take`](Self::try_take).
     ///
     /// # Errors
-    /// See [`take`](Self::take). `out of space` if the store had no room for a claim in time.
+    /// See [`take`](Self::take). `out of space` if the store had no quota for a claim in time.
     pub async fn take_within(&self, time: Duration) -> Result<Option<Taken>, Error> {
         if time.is_zero() {
             return self.try_take().await;
@@ -230,10 +230,10 @@ impl Queue {
                     Some(woken) => woken?,
                     None => break,
                 },
-                // The workers that have claims make room.
+                // The workers that have claims free quota.
                 Err(error) if error.is_out_of_space() && !limit.has_passed() => {
                     if !std::mem::replace(&mut has_warned, true) {
-                        log::warn!("queue {}: waiting for room for a claim: {error}", self.name);
+                        log::warn!("queue {}: waiting for quota for a claim: {error}", self.name);
                     }
                     sleep(PAUSE).await;
                 }

@@ -45,7 +45,7 @@ impl Renewer {
             sleep(self.ttl / 6).await;
             match send(Client::clone(spare.insert(self.client.spare().await))).await {
                 Ok(sent) => sent,
-                // The node may only lack room for another connection.
+                // The node may only be at its limit of connections.
                 Err(_) => pending().await,
             }
         };

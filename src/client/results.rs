@@ -105,7 +105,7 @@ pub struct DeletedRange {
 /// The result of a write to a queue.
 pub(crate) struct QueueReply {
     pub(crate) item: Option<Box<QueueItem>>,
-    /// How many items have moved to the dead queue.
+    /// How many items have moved to the dead-letter queue.
     pub(crate) dead: u64,
     /// Whether a take has stopped before it reached a ready item.
     pub(crate) more: bool,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_protocol::wire::client::{Op, QueueAction, QueueItem, QueueKey, QueuePart, Retries};
 
-use crate::give_up_in_outage::GIVEN_UP;
+use crate::give_up_in_outage::OUTAGE_REASON;
 use crate::guarded_block::outside_blocks;
 use crate::lease::is_gone;
 use crate::lock_guard::{Held, LockError};
@@ -172,7 +172,7 @@ impl Taken {
     }
 
     /// Like [`give_back`](Self::give_back), and records the first 512 bytes of `error`, or 128
-    /// if room is short. The next worker sees them, and so does whoever looks at the item once it is
+    /// if quota is short. The next worker sees them, and so does anybody who reads the item once it is
     /// dead.
     ///
     /// # Errors
@@ -251,7 +251,7 @@ impl Taken {
             }
             Some(Err(error)) if is_gone(&error) => Ok(false),
             Some(Err(error)) => Err(error),
-            None => Err(Error::Unknown { session: 0, id: 0, reason: GIVEN_UP.to_owned() }),
+            None => Err(Error::Unknown { session: 0, id: 0, reason: OUTAGE_REASON.to_owned() }),
         }
     }
 }

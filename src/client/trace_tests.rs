@@ -36,8 +36,8 @@ thread_local! {
 struct ByThread;
 
 fn with_span(id: &Id, change: impl FnOnce(&mut Seen)) {
-    let place = usize::try_from(id.into_u64() - 1).expect("few spans");
-    SPANS.with_borrow_mut(|spans| change(&mut spans.as_mut().expect("enabled")[place]));
+    let position = usize::try_from(id.into_u64() - 1).expect("few spans");
+    SPANS.with_borrow_mut(|spans| change(&mut spans.as_mut().expect("enabled")[position]));
 }
 
 impl Subscriber for ByThread {

@@ -260,10 +260,10 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// The entry read by the operation at index `place`, if that was a `get` and the key existed.
+    /// The entry read by the operation at `position`, if that was a `get` and the key existed.
     #[must_use]
-    pub fn entry(&self, place: usize) -> Option<&KeyValue> {
-        match self.results.get(place) {
+    pub fn entry(&self, position: usize) -> Option<&KeyValue> {
+        match self.results.get(position) {
             Some(Success::Get { entry, .. }) => entry.as_ref(),
             Some(_) | None => None,
         }

@@ -32,7 +32,7 @@ const NUMBER: usize = 16;
 pub struct Contender {
     /// The name of a lock's holder, or the value of a candidate.
     pub value: Bytes,
-    /// The contender's fencing number. Earlier contenders have lower numbers.
+    /// The contender's fencing token. Earlier contenders have lower numbers.
     pub fence: u64,
     /// The contender's lease. Revoking it removes the contender.
     pub lease: u64,
@@ -51,14 +51,14 @@ pub(crate) struct WaitQueue {
     pub(crate) ttl: Duration,
 }
 
-/// A place in the queue, and the node's word on it. Dropping it leaves the queue.
+/// A place in the queue, and the wait for its turn. Dropping it leaves the queue.
 struct Place {
     held: Held,
     waiting: Waiting,
 }
 
 impl Place {
-    /// The node's next word on the place. A place whose lease is lost is gone.
+    /// The node's next report on the place. A place whose lease is lost is gone.
     async fn next(&mut self) -> Result<WaitState, Error> {
         self.held.lease().during(self.waiting.next()).await.unwrap_or(Ok(WaitState::Gone))
     }
@@ -103,7 +103,7 @@ impl WaitQueue {
         // A lock that is held costs no write.
         let queue = self.read().await?;
         self.check_slots(&queue)?;
-        if !has_room(&queue, self.slots) {
+        if !has_free_slot(&queue, self.slots) {
             return Ok(None);
         }
         for _ in 0..LEASE_ATTEMPTS {
@@ -211,7 +211,7 @@ fn is_own_place(prefix: &str, key: &[u8]) -> bool {
 }
 
 /// Whether a contender with that many slots may hold the lock beside those ahead of it.
-fn has_room(ahead: &[KeyValue], slots: usize) -> bool {
+fn has_free_slot(ahead: &[KeyValue], slots: usize) -> bool {
     ahead.len() < slots && ahead.iter().all(|it| name_and_slots(&it.key, &it.value).1 == slots)
 }
 
@@ -227,13 +227,13 @@ pub(crate) fn in_order(prefix: &str, entries: impl IntoIterator<Item = KeyValue>
 }
 
 pub(crate) fn contenders(queue: &[KeyValue]) -> Vec<Contender> {
-    let contender = |(place, entry): (usize, &KeyValue)| {
+    let contender = |(position, entry): (usize, &KeyValue)| {
         let (name, slots) = name_and_slots(&entry.key, &entry.value);
         Contender {
             value: entry.value.slice_ref(name),
             fence: entry.create_revision,
             lease: entry.lease,
-            holds: has_room(&queue[..place], slots),
+            holds: has_free_slot(&queue[..position], slots),
         }
     };
     queue.iter().enumerate().map(contender).collect()

@@ -1,4 +1,4 @@
-//! Waits on the session's own connection: for an item of a queue, or for the turn in a line. The
+//! Waits on the session's own connection: for an item of a queue, or for the turn at a lock. The
 //! session sends them again after each reconnect (`src/protocol/client/waits.rs`).
 
 use std::collections::HashMap;

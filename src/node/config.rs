@@ -105,6 +105,7 @@ impl Config {
     ///
     /// The node listens on free loopback ports, and on the same ones after a restart unless they
     /// are taken. It syncs like any other node, but has smaller files, caches and history.
+    /// Its heartbeat is 20 ms, and it accepts at most 256 connections.
     #[must_use]
     pub fn alone(dir: impl AsRef<Path>) -> Self {
         Self::of(ConfigSource::Alone(dir.as_ref().to_owned()))

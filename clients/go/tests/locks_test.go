@@ -82,7 +82,7 @@ func (c *client) contenders() int64 {
 func TestALateReleaseLeavesALaterLockAlone(t *testing.T) {
 	t.Parallel()
 	cluster := start(t, 1, "")
-	for _, line := range [][3]string{
+	for _, methods := range [][3]string{
 		{"/v3lockpb.Lock/Lock", "/v3lockpb.Lock/Unlock", "/quorate.Retry/Unlock"},
 		{"/v3electionpb.Election/Campaign", "/v3electionpb.Election/Resign", "/quorate.Retry/Resign"},
 	} {
@@ -91,7 +91,7 @@ func TestALateReleaseLeavesALaterLockAlone(t *testing.T) {
 			lease, err := c.Grant(c.ctx, 600)
 			check(t, err)
 			join := &named{[]byte("n"), int64(lease.ID)}
-			held, err := c.call(c.ctx, line[0], join)
+			held, err := c.call(c.ctx, methods[0], join)
 			check(t, err)
 			ctx, cancel := context.WithCancel(c.ctx)
 			var late context.Context
@@ -102,12 +102,12 @@ func TestALateReleaseLeavesALaterLockAlone(t *testing.T) {
 				}
 				return errHeldUp
 			})
-			_, err = c.call(ctx, line[1], &named{Name: held})
+			_, err = c.call(ctx, methods[1], &named{Name: held})
 			cancel()
 			equal(t, "has failed", err != nil, givesUp)
-			_, err = c.call(c.ctx, line[0], join)
+			_, err = c.call(c.ctx, methods[0], join)
 			check(t, err)
-			_, err = c.call(late, line[2], &named{Name: held})
+			_, err = c.call(late, methods[2], &named{Name: held})
 			// The second lock call has used up the late attempt's idempotency key, or has acknowledged its
 			// reply.
 			equal(t, "the late attempt", status.Code(err), codes.FailedPrecondition)

@@ -93,7 +93,7 @@ func TestNoWriteIsOvertakenBeyondTheWindow(t *testing.T) {
 	equal(t, "fast writes", c.executed("fast"), 103)
 }
 
-func TestAClusterWithoutRoomForASessionGetsEachWriteOnce(t *testing.T) {
+func TestAClusterWithoutQuotaForASessionGetsEachWriteOnce(t *testing.T) {
 	t.Parallel()
 	cluster := start(t, 1, "[limits]\nsessions = 1\n")
 	check(t, cluster.connect(patient).put("a"))
@@ -180,12 +180,12 @@ func TestEachWriteAcknowledgesTheEarlierOnes(t *testing.T) {
 	equal(t, "only the last reply is kept", cluster.status(0).Parts.Replies < 2*one, true)
 }
 
-func TestASessionOpensAlthoughItsWriteWasGivenUp(t *testing.T) {
+func TestASessionOpensAlthoughItsWriteWasCancelled(t *testing.T) {
 	t.Parallel()
 	node := startFake(t)
 	c := connectFakes(t, nil, node)
 	release := node.hold("Open")
-	until(t, "a write is given up", func() bool { return !c.writeBriefly() && node.got("Open") > 0 })
+	until(t, "a write is cancelled", func() bool { return !c.writeBriefly() && node.got("Open") > 0 })
 	release()
 	check(t, c.put("a"))
 	equal(t, "sessions", node.got("Open"), 1)

@@ -1,4 +1,4 @@
-// One request, from the moment it is made until it is answered or given up.
+// One request, from the moment it is made until it is answered or cancelled.
 
 import { encode } from "./encode.js";
 

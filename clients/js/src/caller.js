@@ -81,6 +81,11 @@ export class Caller {
 
   /**
    * Reads a key, now or at an old revision. Returns null if it does not exist.
+   *
+   * With `consistency: "stale"`, the nearest node answers, even without a leader. The read still
+   * sees every write that was acknowledged to this client: if the node lacks such a write, the read
+   * waits or goes to the leader. A `sessionless` client waits only half a second, and does not wait
+   * if the node knows no leader.
    * @param {Data} key
    * @param {Options & {consistency?: Consistency, revision?: number}} [options]
    */

@@ -1,4 +1,4 @@
-// How the calls of a session end, and what is remembered of those that were given up.
+// How the calls of a session end, and what is remembered of those that were cancelled.
 
 import { OPERATOR_COMMANDS } from "./call.js";
 import { NotExecuted, Unknown, closedError, errorFrom } from "./errors.js";

@@ -6,7 +6,7 @@ import { link, waitAtMost } from "./waiting.js";
 
 /** A node is far if its connection takes longer than this to open. */
 const NEAR_MS = 5;
-/** The shortest silence that is suspicious. Busy nodes send a sign of life every 250 ms. */
+/** The shortest silence that is suspicious. Busy nodes send a keepalive every 250 ms. */
 const OVERDUE_MS = 400;
 
 /** @param {Socket} socket */

@@ -1,7 +1,7 @@
 // Leader election among programs: a lock whose holder has a value that others can observe.
 
 import { checkOptions } from "./errors.js";
-import { placesIn } from "./line.js";
+import { placesIn } from "./wait-queue.js";
 import { hold } from "./lock.js";
 import { stream } from "./stream.js";
 import { refuseExtraArguments } from "./strict.js";
@@ -35,6 +35,10 @@ export class Election {
 
   /**
    * Waits until this program leads. Release the result to resign.
+   *
+   * `release` never throws; afterwards, `wasLost` says whether the leadership had been lost before.
+   * The client cannot tell which writes belong to the result, so make them with its `transaction`,
+   * or with `Txn.ifHeld`.
    * @param {Data} value what others see, typically an address
    * @param {WaitOptions} [options]
    */

@@ -47,6 +47,9 @@ export function leasesOf(client) {
  *
  * It counts as lost before the cluster can end it: after nine tenths of its time to live, from
  * when the last successful renewal was sent. Code that blocks the event loop that long loses it.
+ *
+ * An outage that lasts about as long as its `ttl` loses the lease for good. The client then aborts
+ * `signal` and logs a warning, as it does for a lost lock, leadership or item.
  */
 export class Lease {
   /** @type {AbortController | undefined} Made on first use: most items never need it. */

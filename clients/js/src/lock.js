@@ -4,7 +4,7 @@ import { Block, Blocks } from "./block.js";
 import { dismiss } from "./calls.js";
 import { Lost, NotExecuted, hasCode, isTemporary, withoutDoubt } from "./errors.js";
 import { Lease, RETRY_MS, foundEmpty, workOf } from "./lease.js";
-import { placeKey } from "./line.js";
+import { placeKey } from "./wait-queue.js";
 import { sessionOf } from "./list.js";
 import { reportLoss, warnOfLoss, warnerOf } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
@@ -31,7 +31,7 @@ import { asBytes } from "./wire.js";
  * @property {number} [deadline] the limit of each single request
  */
 
-/** The least time allowed for joining the line, so that a short `wait` still gets a free lock. */
+/** The least time allowed for joining the wait queue, so that a short `wait` gets a free lock. */
 export const JOIN_MS = 1000;
 /** How long a contender that gives up waits for the cluster to confirm that it has left. */
 export const LEAVE_MS = 1000;
@@ -53,7 +53,7 @@ export class Lock {
   constructor(lease, key, fence) {
     this.lease = lease;
     this.#key = key;
-    /** Higher than that of every earlier holder, so other systems can refuse an outdated one. */
+    /** The fencing token. It grows with each holder, so other systems can refuse a lower one. */
     this.fence = fence;
   }
 
@@ -153,7 +153,7 @@ export class Contender {
   }
 
   /**
-   * Waits for the lock, also through outages. If this throws, it has left the line.
+   * Waits for the lock, also through outages. If this throws, it has left the wait queue.
    * @param {(AbortSignal | undefined)[]} signals end the waiting
    */
   async acquire(...signals) {
@@ -227,7 +227,7 @@ export class Contender {
   /**
    * Waits until the node says that the place holds the lock. The same wait reports a later loss.
    * @param {Lock} lock
-   * @param {AbortSignal} signal aborted when the attempt is given up
+   * @param {AbortSignal} signal aborted when the attempt is cancelled
    * @returns {Promise<void>}
    */
   #waitForTurn({ lease, key, fence }, signal) {
@@ -326,7 +326,7 @@ function notHeld() {
 }
 
 function placeLost() {
-  return new Lost("this client lost its place in line while it was waiting");
+  return new Lost("this client lost its place in the wait queue");
 }
 
 function lockLost() {

@@ -8,7 +8,7 @@ const MIN_LIMIT_BYTES = 1 << 20;
 export class Outbox {
   /** How many ids may follow that of the oldest unanswered write, or be in flight. */
   window = 1024;
-  /** @type {Set<Call>} Calls that the current connection has yet to answer, even if given up. */
+  /** @type {Set<Call>} Calls that the current connection has yet to answer, even if cancelled. */
   inFlight = new Set();
   /** @type {Set<number>} Ids of writes with an unknown outcome, kept for `resolve`. */
   unresolved = new Set();
@@ -91,7 +91,7 @@ export class Outbox {
   }
 
   /**
-   * Ensures that a call is not sent any more. In flight, it keeps its place until it is answered.
+   * Ensures that a call is not sent any more. In flight, it keeps its slot until it is answered.
    * @param {Call} call
    */
   withdraw(call) {
@@ -133,7 +133,7 @@ export class Outbox {
   admit(takesNewCalls, holdsWrites) {
     const admitted = [];
     for (const call of this.#retries) {
-      if (holdsWrites || !this.#hasRoomFor(call)) return admitted;
+      if (holdsWrites || !this.#fitsWindow(call)) return admitted;
       admitted.push(this.dispatch(call));
     }
     if (!takesNewCalls) return admitted;
@@ -141,7 +141,7 @@ export class Outbox {
     for (const call of this.#queued) {
       if (Math.max(this.#lastId + 1 - oldestWrite, this.#ordinary) >= this.window) break;
       if (call.isWrite && (holdsWrites || this.#barriers.size > 0)) break;
-      if (call.isWrite && !this.#hasRoomFor(call)) break;
+      if (call.isWrite && !this.#fitsWindow(call)) break;
       this.#queued.delete(call);
       admitted.push(this.dispatch(call));
       if (call.isWrite) oldestWrite = Math.min(oldestWrite, call.id);
@@ -150,7 +150,7 @@ export class Outbox {
   }
 
   /** @param {Call} write */
-  #hasRoomFor(write) {
+  #fitsWindow(write) {
     return this.#bytes === 0 || this.#bytes + write.op.length <= this.#limitBytes;
   }
 

@@ -32,7 +32,8 @@ import { asField, nameOf, textOf } from "./wire.js";
  * @property {number} [retryDelay] how long an item that was given back waits; by default one
  *   second, doubled with each attempt up to ten minutes
  * @property {number} [maxAttempts] how often an item is taken before it moves to `dead`
- * @property {Data} [dead] the name of the queue for such items; `NAME/dead` by default
+ * @property {Data} [dead] the dead-letter queue, an ordinary queue; `NAME/dead` by default. An
+ *   item moves there with its last error, and a warning is logged
  */
 /** @typedef {"ready" | "taken" | "delayed"} ItemState */
 /**
@@ -94,6 +95,10 @@ export class Queue {
 
   /**
    * Appends an item, and returns its number.
+   *
+   * With a `Txn`, the item is added together with the transaction, and only if its conditions hold.
+   * The call then ends as `Client.transaction` does, and the result also has the item's `number`.
+   * With `otherwise()`, that is null if a condition fails.
    * @overload
    * @param {Data} value
    * @param {ItemOptions} [options]
@@ -132,6 +137,10 @@ export class Queue {
 
   /**
    * Takes the first ready item. Waits for one, also through outages.
+   *
+   * Returns null at the end of `wait`. While a full store refuses claims, this warns and tries
+   * again. At the end of `wait` it then throws that refusal, as it throws the error of an outage. A
+   * `take` that is aborted gives its item back without counting an attempt.
    * @overload
    * @param {Options & {wait?: undefined}} [options]
    * @returns {Promise<Taken>}
@@ -173,6 +182,9 @@ export class Queue {
    * Handles one item after another, until the signal is aborted. Then it throws its reason.
    * An item is acknowledged when the handler returns, together with the `Txn` that it may return.
    * If the handler throws, the item is given back with that error, and a warning is logged.
+   *
+   * The acknowledgement and the next take are one request. This goes on through outages. For
+   * several workers, call it several times.
    * @param {(item: Taken) => unknown} handler
    * @param {{signal?: AbortSignal}} [options] a handler that has begun runs to its end
    * @returns {Promise<never>}

@@ -22,7 +22,7 @@ import { Entry, asBytes } from "./wire.js";
  * @property {AbortSignal} [signal] ends that waiting, but not the registration
  */
 
-/** The pause after a refusal that an operator has to mend, such as a revoked token. */
+/** The pause after a refusal that an operator has to fix, such as a revoked token. */
 const REFUSED_MS = 1000;
 
 /** Keeps a key on a lease of its own until it is closed. */

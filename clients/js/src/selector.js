@@ -85,7 +85,7 @@ export class Selector {
   }
 
   /**
-   * The arguments of `hello` that ask a follower to relay, or ask only for signs of life.
+   * The arguments of `hello` that ask a follower to relay, or ask only for keepalives.
    * @returns {Relay}
    */
   relayArguments(needsLeader = true) {

@@ -1,7 +1,7 @@
 // A client's session, which makes each write happen at most once, however often it is sent.
 //
 // After a lost connection, unanswered writes are sent again with the same ids and in the same
-// order (docs/reference/protocol.md, sections 4 and 10).
+// order (docs/reference/protocol.md, section 4, and clients/README.md).
 
 import { Call } from "./call.js";
 import { Calls } from "./calls.js";
@@ -332,7 +332,7 @@ export class Session {
    */
   #planMove(exchange, { address }) {
     if (exchange.recoverFromOverload() && this.#calls.isBlocked) {
-      return { address, reason: "the node waits for a write that was given up" };
+      return { address, reason: "the node waits for a write that was cancelled" };
     }
     exchange.isDraining = !this.#isClosing && (Boolean(this.#betterNode) || this.#rotation.isDue);
     if (!exchange.isDraining || exchange.refusal || this.#calls.awaitsReply) return undefined;

@@ -8,7 +8,8 @@ import { addresses, withoutSecrets } from "./route.js";
 /**
  * @typedef {object} Settings Files need Node.js, and are read again for each connection.
  * @property {string} [cluster] the cluster's name; by default, that of the first one reached
- * @property {string | (() => string | Promise<string>)} [token] for clusters that require one
+ * @property {string | (() => string | Promise<string>)} [token] for clusters that require one; a
+ *   function is called again for each connection
  * @property {string} [tokenFile] a file with the token, which is also read every second
  * @property {boolean} [tls] encrypt connections, as addresses with `wss://` do
  * @property {string} [ca] a file with the cluster's CA; turns `tls` on
@@ -19,7 +20,8 @@ import { addresses, withoutSecrets } from "./route.js";
  * @property {boolean} [relay] use a follower always or never; by default, when that is faster
  * @property {boolean} [learnMembers] turn to the other members if all addresses fail; on by default
  * @property {(state: State) => void} [onState] called when `Client.state` changes
- * @property {(message: string) => void} [log] called with warnings, and for each reconnect
+ * @property {(message: string) => void} [log] called with warnings, and for each reconnect; without
+ *   it, `NODE_DEBUG=quorate` shows the reconnects
  */
 /** @typedef {{ca?: string, cert?: string, key?: string}} Certificates The files' contents. */
 

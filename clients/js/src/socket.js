@@ -188,7 +188,7 @@ export class Socket {
     return { ok };
   }
 
-  /** Waits for a reply. Each sign of life extends the wait. */
+  /** Waits for a reply. Each keepalive extends the wait. */
   async firstReply() {
     this.#askedAt = performance.now();
     let leftMs = this.patienceMs;

@@ -42,6 +42,9 @@ export class Store extends Caller {
 
   /**
    * Sets a key.
+   *
+   * With `ttl`, the key gets a lease of its own, which ends when the key is overwritten or deleted.
+   * Such a write is one request, also inside a transaction.
    * @param {Data} key
    * @param {Data} value
    * @param {PutOptions} [options]
@@ -69,6 +72,8 @@ export class Store extends Caller {
 
   /**
    * Adds to a decimal number.
+   *
+   * The numbers are signed 64-bit integers. Later increments do not extend an expiry.
    * @param {Data} key
    * @param {number | bigint} [by]
    * @param {Options & {ttl?: number}} [options] if the key has no expiry yet, it is deleted
@@ -95,6 +100,8 @@ export class Store extends Caller {
 
   /**
    * Starts a key's time to live again, and returns whether the key exists.
+   *
+   * Watches see a touch as a put.
    * @param {Data} key
    * @param {Options & {ttl?: number}} [options] by default, the key keeps the `ttl` that it has
    */
@@ -167,6 +174,16 @@ export class Store extends Caller {
   /**
    * Finds out the outcome of a write that threw `Unknown`.
    * Throws the write's own error if it failed, and `Unknown` if the cluster cannot or may not say.
+   *
+   * An error with `mayRetry` means that the outcome is still unknown: ask again, or pass
+   * `{ deadline: Infinity }`. A false condition or a short balance counts as the write's own error.
+   *
+   * The result has `number` for `increment` and a queue's `put`, and `swapped` for `putIf`. It has
+   * `succeeded` for a transaction, and for a `putIf` with `lease` or `ttl`. For `lock.transaction`,
+   * `succeeded` says whether the lock was held, and `results[0]` is the result of your transaction.
+   *
+   * Prefer the client that made the write: it keeps the last 4,096 replies that came too late. To
+   * resolve in another process, pass on the error's `session`, `id` and `form`.
    * @param {Unknown} unknown
    * @param {Options} [options]
    * @returns {Promise<Arguments | null>} its result, or null if it will never be executed

@@ -24,7 +24,13 @@ const NUMBER_DIGITS = 19;
 /** Nodes keep no more of an error. */
 const ERROR_CHARS = 512;
 
-/** An item that this program has taken. It returns to the queue unless it is acknowledged. */
+/**
+ * An item that this program has taken. It returns to the queue unless it is acknowledged.
+ *
+ * `attempts` is 1 at the first take. Each claim counts, also if its worker died. `lastError` says
+ * why an earlier attempt failed. If the claim is lost, `signal` is aborted at the claim's next
+ * renewal, within a third of the queue's `ttl`.
+ */
 export class Taken extends Lock {
   /** The queue's name, the item's number and the fence. */
   #claim;
@@ -68,6 +74,8 @@ export class Taken extends Lock {
    * Removes the item and executes the transaction, both or neither. Throws `Lost` if the claim has
    * ended. A false condition gives the item back, and ends as in `Client.transaction`.
    * After any error the item is either done or back in the queue.
+   *
+   * To keep the item and try again, use `db.transaction(txn.acknowledge(item))`.
    * @param {Txn} [txn]
    * @param {Options} [options]
    * @returns {Promise<Committed>}

@@ -7,6 +7,15 @@ import { Lost, NotExecuted, QuorateError, Unknown } from "./errors.js";
 
 /** @import { Call } from "./call.js" */
 /**
+ * In Node.js, each call is published on the `TracingChannel` named `quorate:call`, in its caller's
+ * context. Every call has the events `start`, `end`, `asyncStart` and `asyncEnd`, and `error`
+ * unless it is done. A write that its signal has `cancelled` may still be executed.
+ *
+ * No key, value, result, token or node's message is published. Locks and queues show the calls that
+ * they make. A watch's events, waiting and renewals are left out. Without a subscriber, tracing
+ * allocates nothing and reads no clock.
+ *
+ *     tracingChannel("quorate:call").asyncEnd.subscribe((call) => console.log(call.duration));
  * @typedef {object} CallTrace The message of all events of one call. Its end adds the last fields.
  * @property {string} operation its name in the protocol, such as `put`
  * @property {number} attempts how often it was sent to a node

@@ -129,6 +129,8 @@ export class Txn {
   /**
    * Only if the key has that value. `<` and `>` compare numbers if `value` is an integer, and
    * bytes otherwise.
+   *
+   * Text such as `"50"` could mean either, and is refused.
    * @param {Data} key
    * @param {Data | number | bigint} value
    * @param {"=" | "!=" | "<" | ">"} [op]

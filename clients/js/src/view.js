@@ -19,7 +19,12 @@ const RELOAD_PAUSE_MS = 200;
 /** How many promises may lie between `changed` and the code that awaits it. */
 const MAX_PROMISE_DEPTH = 32;
 
-/** Holds the keys exactly as they were at `revision`. Reading it sends no request. */
+/**
+ * Holds the keys exactly as they were at `revision`. Reading it sends no request.
+ *
+ * It never shows a part of a transaction, and a write appears in it a moment later. During an
+ * outage it keeps its contents. `get` costs one binary search, and `entries` copies an array.
+ */
 export class View {
   /** The revision that the view shows. */
   revision = 0;
@@ -89,7 +94,11 @@ export class View {
   /**
    * Waits until entries have changed since this last returned, or since the view was opened.
    * Throws if the view is closed, or if the cluster refuses to update it.
-   * A wait that is given up swallows no change: the next call reports it.
+   * A wait that is cancelled swallows no change: the next call reports it.
+   *
+   * The same holds for a wait that loses a `Promise.race`. For that, a change counts as seen only
+   * if you read the view before you await anything else. Otherwise the next call returns at once.
+   * All callers share what was seen, so each loop that calls this needs its own view.
    * @param {{signal?: AbortSignal}} [options] the signal ends this wait, but not the view
    * @returns {Promise<void>}
    */

@@ -1,4 +1,4 @@
-// Waits for an item of a queue, or for a turn in a line, on the session's own connection.
+// Waits for an item of a queue, or for the turn at a lock, on the session's own connection.
 //
 // A node answers `wait` at once, and sends notices with the same id later. A wait ends with its
 // connection, so it is sent again on the next one.

@@ -139,7 +139,7 @@ class Connection {
   #endReason;
   #lastId = 0;
   #silentMs = 0;
-  /** A watch was requested, and nothing has arrived since. It may have been given up. */
+  /** A watch was requested, and nothing has arrived since. It may have been cancelled. */
   isInDoubt = false;
   /** @type {true | undefined} Asks for one report on all watches, which 0.8.0 refuses. */
   sharesProgress = true;

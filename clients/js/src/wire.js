@@ -67,7 +67,11 @@ export function jsonOf(bytes) {
   return JSON.parse(textOf(bytes).replace(/^\uFEFF/, ""));
 }
 
-/** A key and its value at some revision. */
+/**
+ * A key and its value at some revision.
+ *
+ * `text` and `name` show bytes that are not UTF-8 as U+FFFD. Use `value` and `key` for those.
+ */
 export class Entry {
   /** @param {Record<string, any>} row */
   constructor(row) {

@@ -1,4 +1,4 @@
-// A node still owes the reply to a call that was given up, and that reply counts.
+// A node still owes the reply to a call that was cancelled, and that reply counts.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +9,7 @@ import { eventually, giveUp, scripted, together } from "./support.js";
 
 const increments = ({ name }) => name === "increment";
 
-test("a silent node is left although its only call was given up", async (t) => {
+test("a silent node is left although its only call was cancelled", async (t) => {
   let frozen;
   const node = await scripted(t, ({ name, socket }) => {
     if (name === "increment") frozen = socket;
@@ -21,7 +21,7 @@ test("a silent node is left although its only call was given up", async (t) => {
   assert.equal(node.all("increment").length, 1);
 });
 
-test("watches that are given up early leave a silent node", async (t) => {
+test("watches that are cancelled early leave a silent node", async (t) => {
   const frozen = new Set();
   const limits = { session_ttl_ms: 600_000 };
   const { db, all } = await scripted(t, ({ name, socket }) => {
@@ -69,7 +69,7 @@ test("short sessionless writes reach a leader that is slow to connect", async (t
 });
 
 for (const hasDoubt of [false, true]) {
-  test(`a refused write that was given up blocks no other (doubt: ${hasDoubt})`, async (t) => {
+  test(`a refused write that was cancelled blocks no other (doubt: ${hasDoubt})`, async (t) => {
     const node = await scripted(t, increments);
     if (hasDoubt) (await giveUp(node)).request.refuse("internal");
     const { request } = await giveUp(node);
@@ -83,7 +83,7 @@ for (const hasDoubt of [false, true]) {
 }
 
 for (const name of ["increment", "get"]) {
-  test(`a given-up ${name} fills the window, and an unsent one is never sent`, async (t) => {
+  test(`a cancelled ${name} fills the window, and an unsent one is never sent`, async (t) => {
     const limits = { window: 4 };
     const { db, all, nth } = await scripted(t, (request) => request.name === name, { limits });
     const burst = () => together(4, () => assert.rejects(db.call(name, {}, { deadline: 20 })));

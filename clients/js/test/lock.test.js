@@ -11,19 +11,19 @@ import { Lost, connect } from "../src/index.js";
 import { eventually, setUp, together, watchCount } from "./support.js";
 
 const TIMEOUT = { name: "TimeoutError" };
-/** So long that no place leaves the line by expiring. */
+/** So long that no place leaves the wait queue by expiring. */
 const ttl = 600_000;
 
-const line = async (db) => (await db.readAll({ prefix: "lock/job/" })).entries;
-const lineHas = (db, length) => eventually(async () => (await line(db)).length === length);
+const waitQueue = async (db) => (await db.readAll({ prefix: "lock/job/" })).entries;
+const waitQueueHas = (db, size) => eventually(async () => (await waitQueue(db)).length === size);
 const mustNotRun = () => assert.fail("the work ran without the lock");
 
-test("`wait` takes a free lock, refuses a held one, and leaves the line", async (t) => {
+test("`wait` takes a free lock, refuses a held one, and leaves the wait queue", async (t) => {
   const { db } = await setUp(t);
   await db.lock("job", async () => {
     for (const wait of [0, 1, 100]) {
       await assert.rejects(db.lock("job", mustNotRun, { wait, ttl }), TIMEOUT);
-      assert.equal((await line(db)).length, 1);
+      assert.equal((await waitQueue(db)).length, 1);
     }
   }, { wait: 0 });
   assert.equal(await db.lock("job", () => "ran", { wait: 0 }), "ran");
@@ -41,19 +41,19 @@ test("an abort at any step leaves neither a place nor a lease", async (t) => {
       await assert.rejects(db.lock("job", mustNotRun, { signal, ttl }), TIMEOUT);
     }
     await eventually(async () => (await db.call("leases", {})).leases.length === 1);
-    assert.equal((await line(db)).length, 1);
+    assert.equal((await waitQueue(db)).length, 1);
   });
 });
 
-test("closing a client takes its waiters out of the line", async (t) => {
+test("closing a client takes its waiters out of the wait queue", async (t) => {
   const { cluster, db } = await setUp(t);
   const other = await connect(cluster.endpoints);
   const wait = () => assert.rejects(other.lock("job", mustNotRun, { ttl }), { code: "closed" });
   await db.lock("job", async () => {
     const inLine = wait();
-    await lineHas(db, 2);
+    await waitQueueHas(db, 2);
     await Promise.all([inLine, wait(), other.close()]);
-    assert.equal((await line(db)).length, 1);
+    assert.equal((await waitQueue(db)).length, 1);
   });
 });
 
@@ -67,7 +67,7 @@ test("waiting outlasts an outage, and a wait that ends in it leaves no place", a
   await db.lock("job", async () => {
     const quitter = db.lock("job", mustNotRun, { ttl, signal: giveUp.signal });
     waiters.push(other.lock("job", () => "before", { ttl: 2000 }));
-    await lineHas(db, 3);
+    await waitQueueHas(db, 3);
     await cluster.kill(1);
     waiters.push(other.lock("job", () => "during"));
     giveUp.abort();
@@ -78,7 +78,7 @@ test("waiting outlasts an outage, and a wait that ends in it leaves no place", a
     await cluster.start(1);
   }, { ttl });
   assert.deepEqual(await Promise.all(waiters), ["before", "during"]);
-  await lineHas(db, 0);
+  await waitQueueHas(db, 0);
 });
 
 test("500 waiters take turns in order over one connection", async (t) => {
@@ -101,7 +101,7 @@ test("waiters move their waits to a new leader", async (t) => {
   let waiters;
   await db.lock("job", async () => {
     waiters = together(5, () => db.lock("job", () => 1, { ttl }));
-    await lineHas(db, 6);
+    await waitQueueHas(db, 6);
     await db.call("transfer_leadership", {});
     await eventually(async () => {
       await db.put("a", "");

@@ -98,7 +98,7 @@ for (const ends of [true, false]) {
   });
 }
 
-test("a wait for a view that was given up swallows no change", async (t) => {
+test("a wait for a view that was cancelled swallows no change", async (t) => {
   const { db } = await setUp(t);
   const view = await db.view({ prefix: "v" });
   const limit = () => ({ signal: AbortSignal.timeout(20_000) });

@@ -156,7 +156,7 @@ test("a delay that was asked for in an outage holds after it", async (t) => {
   assert.equal(await queue.take({ wait: 0 }), null);
 });
 
-test("a take that is given up returns its item without a delay or an attempt", async (t) => {
+test("a take that is cancelled returns its item without a delay or an attempt", async (t) => {
   const { db } = await setUp(t);
   const queue = db.queue("q", { ttl, retryDelay: ttl });
   await queue.put("job");
@@ -204,7 +204,7 @@ test("a registration waits for the cluster, and shows no gap after an outage", a
   await eventually(async () => (await leaseCount(db)) === 0);
 });
 
-test("a registration that is given up, refused or closed leaves nothing", async (t) => {
+test("a registration that is cancelled, refused or closed leaves nothing", async (t) => {
   const { cluster, db } = await setUp(t);
   for (let delay = 0; delay < 20; delay += 1) {
     const signal = AbortSignal.timeout(delay);

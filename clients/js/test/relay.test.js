@@ -53,7 +53,7 @@ test("only the session asks for relaying", async (t) => {
 });
 
 for (const slow of ["hello", "append"]) {
-  test(`signs of life keep the client waiting for a slow ${slow}`, async (t) => {
+  test(`keepalives keep the client waiting for a slow ${slow}`, async (t) => {
     const sockets = new Set();
     let answered = Promise.resolve();
     async function answer(socket, [id, op]) {
@@ -65,7 +65,7 @@ for (const slow of ["hello", "append"]) {
     }
     const address = await mockServer(t, (socket, data) => {
       sockets.add(socket);
-      // Answer in order, so that only signs of life, not a ping's answer, keep the client waiting.
+      // Answer in order, so that only keepalives, not a ping's answer, keep the client waiting.
       for (const request of decode(data)) answered = answered.then(() => answer(socket, request));
     });
     const db = await connect(address, { relay: true });

@@ -89,7 +89,7 @@ test("slow renewals share a second connection while they need it", async (t) => 
   assert.ok(leases.every((lease) => !lease.isLost));
 });
 
-test("a lock that is given up before its grant is sent sends nothing", async (t) => {
+test("a lock that is cancelled before its grant is sent sends nothing", async (t) => {
   const { db, all } = await scripted(t, () => false);
   const stop = new AbortController();
   const locking = db.lock("job", assert.fail, { signal: stop.signal });

@@ -70,7 +70,7 @@ test("the key after a prefix", () => {
 
 test("long values are whole, and what is cut short is refused", () => {
   const long = new Uint8Array(70_000).fill(7);
-  const many = Array.from({ length: 70_000 }, (_, place) => place);
+  const many = Array.from({ length: 70_000 }, (_, index) => index);
   const values = [long, many, "x".repeat(70_000)];
   assert.deepEqual(decode(encode(values)), [values]);
   assert.throws(() => decode(encode([long]).slice(0, 100)), RangeError);

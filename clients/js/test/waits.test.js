@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { eventually, scripted, setUp } from "./support.js";
 
-test("a wait beyond the limit fails with its name, and one that is given up ends", async (t) => {
+test("a wait beyond the limit fails with its name, and one that is cancelled ends", async (t) => {
   const { db } = await setUp(t, { config: "[limits]\nwatches = 2" });
   const stop = new AbortController();
   const workers = [1, 2, 3].map(() => db.queue("q").take({ signal: stop.signal }));
@@ -34,7 +34,7 @@ test("a running watch that meets a limit warns once, and goes on", async (t) => 
   const changes = db.watch({ key: "a", fromRevision: 1 });
   (await nth("watch", 1)).ok({ revision: 1 });
   for (const count of [1, 2, 3]) {
-    (await nth("watch", count)).refuse("overloaded", { message: "no room (limits.watches)" });
+    (await nth("watch", count)).refuse("overloaded", { message: "too many (limits.watches)" });
   }
   await nth("watch", 4);
   assert.deepEqual(warnings.map((line) => line.includes("limits.watches")), [true]);

@@ -1,4 +1,5 @@
-// Prints the processor time per call of this client and of ioredis, measured in turns.
+// Prints the CPU time per call of this client and of ioredis, measured in turns.
+// Concurrent calls share one message and one timer, so each costs less than a single call.
 //
 //     npm install --no-save ioredis && node tools/cost.js REDIS_PORT [CALLS_AT_ONCE]
 

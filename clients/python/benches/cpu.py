@@ -1,6 +1,16 @@
-"""Prints the client's processor time for a call, beside redis-py's.
+"""Prints the client's CPU time for a call, beside redis-py's.
 
 It needs the package `redis`, and `redis-server` on the path. Both servers sync every write.
+
+Concurrent calls share messages. A single blocking call needs two thread switches, because the
+connection has its own thread. These are the microseconds for a put / a get of 100 bytes, with
+Python 3.11 on a busy machine with two cores. Compare within a row only.
+
+    callers      Quorate      redis-py 8.2
+    1 task       159 / 123    211 / 139
+    256 tasks     16 /  17    123 / 106
+    1 thread     293 / 266    162 / 114
+    64 threads    83 /  82    179 / 169
 """
 
 import asyncio
@@ -49,7 +59,7 @@ def redis_server() -> Iterator[str]:
 
 
 async def measure(call: Callable[[], Any], callers: int, is_blocking: bool) -> float:
-    """Return the microseconds of processor time for one call."""
+    """Return the microseconds of CPU time for one call."""
     until = time.monotonic() + ROUND_SECONDS
 
     async def task() -> int:

@@ -9,7 +9,7 @@ from .errors import Lost
 from .wire import Arguments
 
 if TYPE_CHECKING:
-    from .line import Place
+    from .wait_queue import Place
 
 CLEANUP = frozenset({"lease_revoke", "lease_end_when_empty", "queue_give_back", "bye"})
 """Writes that only give up what this client holds, which a block may always do."""

@@ -1,7 +1,7 @@
 """The calls of a session, from the queue to their answers. This file does no I/O.
 
 A write keeps its id however often it is sent, so the cluster executes it at most once
-(docs/reference/protocol.md, sections 4 and 10). The cost of a call does not depend on how many
+(docs/reference/protocol.md, section 4). The cost of a call does not depend on how many
 are open.
 """
 
@@ -19,9 +19,9 @@ from .clock import now
 from .deadlines import Deadlines
 from .doubts import Doubts
 from .errors import NotExecuted, QuorateError, Unknown, failed, outcome
-from .room import Room
 from .shapes import PAGE, PageArguments
 from .wire import Arguments, Composed, Result, Shape, key_in, pack, request
+from .write_throttle import WriteThrottle
 
 READS = frozenset(
     {
@@ -158,7 +158,7 @@ class Calls:
         self._resends: deque[Call] = deque()
         self._refused: set[int] = set()
         """Writes that block later ones on this connection, until resent or acknowledged."""
-        self._room = Room()
+        self._throttle = WriteThrottle()
         self._sent_barriers: set[Call] = set()
         self._deadlines = Deadlines(self._on_deadline)
         self._last_id = 0
@@ -275,10 +275,10 @@ class Calls:
         else:
             call.answer.set_exception(refusal or NotExecuted("unreachable", reason))
 
-    def _has_room_for(self, call: Call) -> bool:
+    def _fits_window(self, call: Call) -> bool:
         if not self._owed:
             return True
-        if call.is_write and (self._sent_barriers or not self._room.has(len(call.encoded))):
+        if call.is_write and (self._sent_barriers or not self._throttle.fits(len(call.encoded))):
             return False
         next_id = self._last_id + 1
         oldest_write = next(iter(self._sent_writes), next_id)
@@ -296,8 +296,8 @@ class Calls:
             # A write into a dead socket, of a session that has expired, could never be resolved.
             return self._new_ping()
         if self._resends:
-            return self._resends.popleft() if self._room.has(len(call.encoded)) else None
-        return self._queue.popitem(last=False)[0] if self._has_room_for(call) else None
+            return self._resends.popleft() if self._throttle.fits(len(call.encoded)) else None
+        return self._queue.popitem(last=False)[0] if self._fits_window(call) else None
 
     def _is_unconfirmed(self, moment: float) -> bool:
         limit = min(self._session_seconds / 2, MAX_UNCONFIRMED_SECONDS)
@@ -324,7 +324,7 @@ class Calls:
         if call.is_write:
             self._sent_writes[call.id] = None
             self._refused.discard(call.id)
-            self._room.on_sent(call.id, len(call.encoded))
+            self._throttle.on_sent(call.id, len(call.encoded))
         elif call.is_barrier:
             self._sent_barriers.add(call)
 
@@ -339,7 +339,7 @@ class Calls:
                 self._fail(call, str(lost), lost)
             if call.id not in self._sent and not call.answer.done():
                 self._give_id(call, max_bytes)
-            # Check again: a blocking caller may have just given up, and have seen no id.
+            # Check again: a blocking caller may have just cancelled, and have seen no id.
             if not call.answer.done():
                 call.sent_at = moment
                 self._mark_sent(call)
@@ -366,13 +366,13 @@ class Calls:
         self._resends = deque(call for call in self._sent.values() if call.id not in self._owed)
 
     def _acknowledge_refused(self) -> bool:
-        """Acknowledge the refused writes that were given up. Return whether that is possible."""
-        given_up = self._refused - self._sent.keys()
-        if not given_up:
+        """Acknowledge the refused writes that were cancelled. Return whether that is possible."""
+        cancelled = self._refused - self._sent.keys()
+        if not cancelled:
             return True
-        self._refused -= given_up
+        self._refused -= cancelled
         self.doubts.acknowledge_known()
-        return max(given_up) <= self._acked()
+        return max(cancelled) <= self._acked()
 
     def _shape_of(self, number: int) -> Shape | None:
         call = self._owed.get(number)
@@ -386,7 +386,7 @@ class Calls:
             self._confirmed_at = call.sent_at
         if call.is_write:
             is_overloaded = "error" in result and _is_overloaded(result["error"])
-            self._room.on_answer(number, is_overloaded)
+            self._throttle.on_answer(number, is_overloaded)
             if is_overloaded:
                 self._refused.add(number)
         if number not in self._sent:
@@ -465,7 +465,7 @@ class Calls:
         self._sent_writes = OrderedDict.fromkeys(self._sent)
         self._resends.clear()
         self._refused.clear()
-        self._room.on_disconnect()
+        self._throttle.on_disconnect()
         is_redirected = self._sessionless and self._refusal == "not_leader"
         self._redirects = self._redirects + 1 if is_redirected else 0
         if self._refusal == "session_expired":

@@ -22,7 +22,6 @@ from .election import Election
 from .errors import ClaimGone, NotExecuted, Unknown, failed
 from .home import Home
 from .lease import Lease
-from .line import not_held
 from .lock import Lock
 from .registration import Registration
 from .renewal import Renewals
@@ -37,6 +36,7 @@ from .tracing import Hook, Trace, check_hook
 from .transport import FileName, Trust
 from .txn import Committed, Txn, claims_in, notify_steps, only_if, put_arguments, with_ttl
 from .view import View
+from .wait_queue import not_held
 from .watch import Watcher
 from .watch_pool import WatchPool
 from .wire import (
@@ -67,6 +67,17 @@ class Client:
 
     A call survives lost connections and leaders until its deadline. It returns its result, or
     raises `NotExecuted` (nothing was done, or ever will be) or `Unknown` (see `resolve`).
+
+    The client refuses calls from any other event loop or process. A client that is
+    garbage-collected closes itself. That never happens while it has an open call, watch, view,
+    lease or lock, or while its `on_state` or token function refers to it.
+
+    A write that is cancelled after it was sent may still be executed. The `CancelledError`, or the
+    blocking client's `KeyboardInterrupt`, then has an `Unknown` as its `__cause__`. If you cannot
+    catch that error, as in a `TaskGroup`, use `unresolved`.
+
+    After the program was paused for 30 seconds, or for half of its session's time to live, its next
+    write first waits for a ping.
     """
 
     def __init__(
@@ -141,6 +152,10 @@ class Client:
         """End the session with its watches, leases and locks. Closing twice does no harm.
 
         It first waits, within the deadline, for other tasks to leave the blocks of locks and items.
+
+        Those blocks are told that their lock or item is lost. If a block outlasts the deadline, its
+        lock is left to expire. A lock that `acquire` took is released at once. If a signal handler
+        interrupts a block and calls `close`, the lock stays until that block ends.
         """
         if self.state == "closed" or self._session.is_orphaned:
             return
@@ -173,7 +188,13 @@ class Client:
     async def get(
         self, key: Data, *, consistency: Consistency = "linearizable", revision: int = 0
     ) -> Entry | None:
-        """Read a key, now or at an old revision. Return `None` if it does not exist."""
+        """Read a key, now or at an old revision. Return `None` if it does not exist.
+
+        With `consistency="stale"`, the nearest node answers, even without a leader. The read still
+        sees every write that was acknowledged to this client: if the node lacks such a write, the
+        read waits or goes to the leader. A `sessionless` client waits only half a second, and does
+        not wait if the node knows no leader.
+        """
         arguments: Arguments = {"key": as_bytes(key)}
         if consistency != "linearizable":
             arguments["consistency"] = consistency
@@ -184,7 +205,11 @@ class Client:
     async def put(
         self, key: Data, value: Value, *, lease: int = 0, ttl: Duration | None = None
     ) -> int:
-        """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds."""
+        """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds.
+
+        A `ttl` is at least 1 second. Such a write is one request, also inside a transaction. The
+        key gets a lease of its own, which ends when the key is overwritten or deleted.
+        """
         return int((await self.call("put", put_arguments(key, value, lease, ttl)))["revision"])
 
     async def append(self, key: Data, value: Value) -> int:
@@ -194,7 +219,10 @@ class Client:
         )
 
     async def increment(self, key: Data, by: int = 1, *, ttl: Duration | None = None) -> int:
-        """Add to a decimal number. Return the sum. A key without an expiry ends after `ttl`."""
+        """Add to a decimal number. Return the sum. A key without an expiry ends after `ttl`.
+
+        The numbers are signed 64-bit integers. Later increments do not extend an expiry.
+        """
         arguments = with_ttl({"key": as_bytes(key), "by": by}, ttl)
         return int((await self.call("increment", arguments))["number"])
 
@@ -204,7 +232,10 @@ class Client:
         return None if lease is None else float(lease.get("left_ms", math.inf)) / 1_000
 
     async def touch(self, key: Data, *, ttl: Duration | None = None) -> bool:
-        """Start a key's time to live again, or give it `ttl`. Return whether the key exists."""
+        """Start a key's time to live again, or give it `ttl`. Return whether the key exists.
+
+        Watches see a touch as a put.
+        """
         return await self._unless_absent("touch", with_ttl({"key": as_bytes(key)}, ttl)) is not None
 
     async def _unless_absent(self, name: str, arguments: Arguments) -> Result | None:
@@ -219,6 +250,9 @@ class Client:
         """Subtract from a decimal balance and execute `txn`, in one request.
 
         Nothing is paid if the balance is too low or missing, or if a condition of `txn` fails.
+
+        The `results` are those of `txn`. A payment that is short still rewrites the key, which
+        wakes its watchers.
         """
         done = await self._transact(payment(as_bytes(key), amount, txn or Txn()))
         return Spent(**result_of("spend", done))
@@ -293,7 +327,12 @@ class Client:
         return listing.pages(self, {**keys, "keys_only": bool(keys_only)}, limit)
 
     async def read_all(self, prefix: Data) -> tuple[list[Entry], int]:
-        """Return all entries of a prefix at one revision, and that revision."""
+        """Return all entries of a prefix at one revision, and that revision.
+
+        To miss no later change, pass that revision plus 1 to `watch` as `from_revision`. This uses
+        a watch to bring all pages to one revision. So it raises `Compacted` only if its own keys
+        keep changing faster than the client can read them.
+        """
         return await listing.read_all(self, as_bytes(prefix))
 
     async def transaction(self, txn: Txn) -> Committed:
@@ -302,7 +341,10 @@ class Client:
         return Committed(done["succeeded"], done["revision"], done["results"])
 
     def unresolved(self) -> list[Unknown]:
-        """Return the last 4,096 writes that timed out or were cancelled, and await `resolve`."""
+        """Return the last 4,096 writes that timed out or were cancelled, and await `resolve`.
+
+        Each has the `operation` and the `key` of its write.
+        """
         return self._session.doubts.unresolved()
 
     async def resolve(self, unknown: Unknown) -> dict[str, Any] | None:
@@ -310,6 +352,18 @@ class Client:
 
         Return its result if it was, and `None` if it was not and never will be.
         Raise `NotExecuted` if it was refused, and `Unknown` if the cluster cannot or may not say.
+
+        A `NotExecuted` with `may_retry` means that the cluster is still unavailable, so call
+        `resolve` again. After `Unknown`, read the keys to decide.
+
+        The result has `swapped` for `delete_if` and a plain `put_if`. It has `succeeded` for a
+        transaction, `acknowledge`, a `put_if` with `lease` or `ttl`, and a queue's `put` with a
+        transaction. For `spend`, `succeeded` means paid. For `increment` and a queue's `put`, the
+        result has `number`.
+
+        Resolve soon: the cluster may forget the outcome after 512 more calls of that client, and
+        always forgets it when the client closes. If the reply arrived late, the client has kept it,
+        and this sends no request.
         """
         if not unknown.session:
             raise Unknown(0, unknown.id, "no session has recorded the outcome")
@@ -349,6 +403,15 @@ class Client:
 
         It begins at `from_revision`, or else now: it sees every later write of this client.
         It resumes after a lost node, and raises `Compacted` if the next change is no longer kept.
+
+        To be sure that the watch sees other clients' writes too, await its `ready()` first. The
+        blocking `watch` waits until it is ready, unless the cluster is unavailable. A watch waits
+        through outages. After an error, each further loop over the watch raises as well.
+
+        The watches of a client share connections, 128 on each. A watch buffers about 8 MiB for a
+        slow reader, and later fetches the rest from the nodes' history. If the nodes' limit on
+        watches or connections is reached, a new watch, view or `leaders()` raises `NotExecuted`
+        (`too_large`) with the setting's name. One that has begun logs a warning, and keeps trying.
         """
         arguments = keys_of(key, prefix, start, end)
         if previous:
@@ -370,6 +433,8 @@ class Client:
         """Return a local copy of a prefix, for `async with db.view("flags/") as flags`.
 
         `wait` limits the seconds for reading it, until `TimeoutError`.
+
+        Without `wait`, reading it waits through an outage.
         """
         return View(self, as_bytes(prefix), wait)
 
@@ -389,6 +454,10 @@ class Client:
 
         `ttl` is how many seconds others wait for a holder that died.
         `wait` limits the seconds until `TimeoutError`. With 0 the lock is taken only if it is free.
+
+        If the cluster does not answer, the `TimeoutError` comes up to 2 seconds late; with
+        `wait=0`, it comes after the client's deadline. Without `wait`, waiting continues through an
+        outage.
         """
         return Lock(self, name, ttl, f"process {os.getpid()}" if holder is None else holder, wait)
 
@@ -410,6 +479,9 @@ class Client:
         An item that is given back waits for `retry_delay` seconds: by default one, doubled with
         each attempt up to ten minutes. After `max_attempts` it moves to the queue `dead`, which
         by default is `NAME/dead`.
+
+        The dead-letter queue is an ordinary queue. An item moves there with its last error, and a
+        warning is logged.
         """
         return Queue(self, name, ttl, retries_of(name, retry_delay, max_attempts, dead))
 
@@ -506,20 +578,26 @@ def connect(
     """Connect to a cluster, given the `host:port` of one or more of its nodes.
 
     Without `endpoints`, missing settings come from `QUORATE_ENDPOINTS`, `QUORATE_CLUSTER`,
-    `QUORATE_TOKEN_FILE`, `QUORATE_CA`, `QUORATE_CERT` and `QUORATE_CERT_KEY`.
+    `QUORATE_TOKEN_FILE`, `QUORATE_CA`, `QUORATE_CERT` and `QUORATE_CERT_KEY`. The default endpoints
+    are the nodes of `quorate cluster`. With `endpoints`, all these variables are ignored.
 
-    `cluster` is the cluster's name. Nodes of any other are passed over, with a warning in the log.
+    `cluster` is the cluster's name. Nodes of any other are skipped, with a warning in the log.
     By default the client keeps the first name, and refuses endpoints that disagree about it.
+    It does not check the endpoints that the first node lists as members.
     `token` is sent to the nodes. A function, or `token_file`, is read again every second.
+    The function must not block. Unresolved writes delay a change of token by up to 10 seconds.
     `cert` and `cert_key` name the client's own certificate, if the nodes require one.
+    The key of `app.pem` defaults to `app.key`.
     `ca` names the file of the CA that signed the nodes' certificates, and turns on TLS.
     A `wss://` or `https://` address also turns it on, by default with the system's CAs.
     `deadline` is how many seconds each call may take.
-    `lazy` returns at once, and connects in the background. Calls wait for the connection.
+    `lazy` returns at once, and connects in the background. Calls wait for the connection,
+    and a wrong token fails the first call.
     `sessionless` connects even without a leader. A write whose answer is lost is then `Unknown`.
     `relay` lets a follower serve this client always, or never. By default it does if that helps.
     `learn_members` lets the client turn to the other members when all its endpoints fail.
-    `on_state` is called with `connecting`, `connected` or `closed`.
+    A member's address that does not answer delays each round of attempts by at most 0.1 seconds.
+    `on_state` is called with `connecting`, `connected` or `closed`. It must not block.
     `on_call` is called with a `CallReport` at the end of each call, in the caller's context.
 
     >>> async with quorate.connect("127.0.0.1:7101,127.0.0.1:7102") as db:

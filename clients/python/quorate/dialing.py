@@ -14,7 +14,7 @@ from .transport import SILENCE_SECONDS, Socket
 NEAR_SECONDS = 0.005
 """A node is far if its connection takes longer than this to open."""
 OVERDUE_SECONDS = 0.4
-"""The shortest silence that is suspicious. Busy nodes send a sign of life every 250 ms."""
+"""The shortest silence that is suspicious. Busy nodes send a keepalive every 250 ms."""
 
 
 def is_far(socket: Socket) -> bool:

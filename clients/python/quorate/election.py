@@ -1,4 +1,4 @@
-"""Elections among programs: the line of a lock, kept under `election/NAME/`."""
+"""Elections among programs: the wait queue of a lock, kept under `election/NAME/`."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from .clock import Duration, checked_ttl_ms
-from .line import PLACE_NAME
 from .lock import Lock
 from .streams import Stream
+from .wait_queue import PLACE_NAME
 from .wire import Entry, Name, Value, as_name
 
 if TYPE_CHECKING:

@@ -25,7 +25,10 @@ REFUSED = frozenset(
 
 
 class QuorateError(Exception):
-    """The base class of the client's errors."""
+    """The base class of the client's errors.
+
+    They can be pickled.
+    """
 
     def __reduce__(self) -> tuple[Any, ...]:
         # By default pickle calls the constructor with `args`, which subclasses do not accept.

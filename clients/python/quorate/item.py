@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any
 from .clock import Duration, checked_delay_ms
 from .errors import ClaimGone, NotExecuted, QuorateError, Unknown, is_temporary
 from .lease import RELEASE_SECONDS, Lease
-from .line import NO_REVISION, not_held
 from .tasks import REVOKING
 from .tracing import Trace
 from .transport import log
 from .txn import ClaimStep, Committed, Txn
+from .wait_queue import NO_REVISION, not_held
 from .wire import Arguments, Result
 
 if TYPE_CHECKING:
@@ -30,7 +30,11 @@ FALSE_CONDITION = "a condition is false"
 
 
 class Item:
-    """An item that this program has taken. `async with` gives it back unless it is acknowledged."""
+    """An item that this program has taken. `async with` gives it back unless it is acknowledged.
+
+    Without a block, finish it with `acknowledge` or `give_back`. During long work, check
+    `item.lease.is_lost`.
+    """
 
     def __init__(
         self, client: Client, queue: str, row: Result, lease: Lease, retries: Arguments
@@ -53,7 +57,10 @@ class Item:
 
     @property
     def attempts(self) -> int:
-        """How many times it was taken, including this time."""
+        """How many times it was taken, including this time.
+
+        Each claim counts, also if its worker died.
+        """
         return int(self._row["attempts"])
 
     @property
@@ -85,6 +92,9 @@ class Item:
 
         A false condition gives the item back, and raises `NotExecuted` (`condition_failed`) unless
         `txn` has `otherwise()`. After any error the item is either done or back in the queue.
+
+        With `otherwise()`, a false condition gives a false result. To keep the item and try again,
+        use `db.transaction(txn.acknowledge(item))`.
         """
         try:
             return await self._acknowledge(self._client, txn)
@@ -96,7 +106,7 @@ class Item:
     async def give_back(
         self, delay: Duration | None = None, *, error: BaseException | str | None = None
     ) -> None:
-        """Return the item to its place in the queue, unless it was acknowledged.
+        """Return the item to its position in the queue, unless it was acknowledged.
 
         No worker gets it for `delay` seconds. The default is the queue's `retry_delay`.
         `error` is kept with the item.

@@ -34,6 +34,13 @@ class Lease:
 
     It counts as lost here before the cluster may end it, because its time runs from when the
     last successful renewal was sent. A program that blocks its event loop for long loses it.
+
+    A lost lease logs one warning, and its `put` and `claim` raise `NotExecuted` (`not_found`). The
+    block itself does not raise.
+
+    A lease needs a round trip below 0.45 of its `ttl`. If the cluster stays slower until the
+    deadline, opening the lease raises `NotExecuted`. Locks, elections and queues treat that as an
+    outage. While renewals are late, the client uses one more connection.
     """
 
     def __init__(self, client: Client, ttl: Duration, is_plain: bool = True) -> None:

@@ -15,11 +15,11 @@ from .blocks import Block, checked_blocks
 from .clock import Duration, WaitTimeoutError, as_limit, as_seconds, ends_within, now, timeout
 from .errors import Lost, NotExecuted, is_temporary
 from .lease import Lease
-from .line import Place
 from .route import Backoff
 from .tasks import coroutine_function, runs
 from .transport import log
 from .txn import Committed, Txn
+from .wait_queue import Place
 from .wire import Name, Value, as_name, as_value
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class Hold:
         return self.cancelled_task is not None
 
     async def release(self) -> bool:
-        """Leave the line. Return whether the lock had been lost before."""
+        """Leave the wait queue. Return whether the lock had been lost before."""
         if self.is_released:
             return False
         self.is_released = True
@@ -89,6 +89,27 @@ class Lock:
 
     If the lock is lost, the block is cancelled and raises `Lost`, as do its further writes.
     Several tasks may share one object: each waits for its turn. The lock is not reentrant.
+
+    After a loss, each write of the block through this client raises `Lost`, and a write that is
+    being retried is not sent again. That covers the tasks that the block has started. It also
+    covers the caller of `acquire`, until it releases the lock or asks for it again. Reads go on, as
+    do other tasks and threads, such as those of a pool.
+
+    If the holder takes the lock again through the same object, that raises `RuntimeError`. Through
+    a second object, the holder waits for itself.
+
+    Waiting needs no further connection. Each waiter and holder counts towards the node's
+    `limits.watches`, beyond which locks and `Queue.take` raise `NotExecuted` (`too_large`). A
+    waiter leaves the wait queue at once on a timeout, a cancellation, Ctrl-C, `close` or a normal
+    exit. A normal exit also releases the locks and leases of the tasks and threads that have ended.
+    SIGTERM and SIGHUP kill Python outright, unless you handle them, for example by calling
+    `sys.exit`.
+
+    A task or thread may abandon `acquire` or `release`, for example on a timeout. Its later
+    `release` and `transaction` then do not use the lock while another running task or thread holds
+    it. A `try_acquire` that returns false does not count as abandoned. A call belongs to the task
+    that makes it, even if you pass the call to `wait_for` or `create_task`. If you pass them your
+    own coroutine, that coroutine counts as another task.
     """
 
     def __init__(
@@ -114,12 +135,12 @@ class Lock:
 
     @property
     def fence(self) -> int:
-        """A number above that of every earlier holder. Other systems can refuse lower ones."""
+        """The fencing token. It grows with each holder, so other systems can refuse lower ones."""
         return self._hold_of(_current_task()).place.fence
 
     @property
     def key(self) -> bytes:
-        """The holder's key in the line."""
+        """The holder's key in the wait queue."""
         return self._hold_of(_current_task()).place.key
 
     @property
@@ -157,7 +178,7 @@ class Lock:
 
     @coroutine_function
     def release(self) -> Coroutine[Any, Any, None]:
-        """Pass the lock on to the next waiter."""
+        """Pass the lock on to the next waiter. This does not raise for a lost lock."""
         return self._release(_current_task())
 
     def _guard(self) -> tuple[bytes, int]:
@@ -297,27 +318,27 @@ class Lock:
         try:
             async with timeout(self._client._deadline):
                 with contextlib.suppress(asyncio.TimeoutError):
-                    return await self._wait_in_line(now())
+                    return await self._wait_in_queue(now())
         except asyncio.TimeoutError:
             raise NotExecuted("unreachable", self._client._session.trouble) from None
         return None
 
     async def _wait_within_limit(self) -> Place:
         if self._wait is None:
-            return await self._wait_in_line(None)
+            return await self._wait_in_queue(None)
         limit = max(self._wait, MIN_ASK_SECONDS) if self._wait > 0 else self._client._deadline
         try:
-            # This limit applies if the cluster is down. Otherwise `_wait_in_line` enforces `wait`.
+            # This limit applies if the cluster is down. Otherwise `_wait_in_queue` enforces `wait`.
             async with timeout(limit):
-                return await self._wait_in_line(now() + self._wait)
+                return await self._wait_in_queue(now() + self._wait)
         except asyncio.TimeoutError:
             message = f"{self._name} was not acquired within {self._wait:g} s"
             if self._client.state != "connected":
                 message += f": {self._client._session.trouble}"
             raise WaitTimeoutError(message) from None
 
-    async def _wait_in_line(self, until: float | None) -> Place:
-        """Wait to be first in line. Join again if the place is lost, for example in an outage."""
+    async def _wait_in_queue(self, until: float | None) -> Place:
+        """Wait to be first in the wait queue. Join again if the place is lost, as in an outage."""
         backoff = Backoff()
         while True:
             # The loss of an outer lock must not pass for that of a place.

@@ -25,6 +25,8 @@ class Registration:
 
     The key must be unique to its process. If another program deletes it, it stays deleted until
     the next loss.
+
+    Each loss is logged as a warning. Without a block, call `ready` and `close`.
     """
 
     def __init__(

@@ -92,5 +92,5 @@ class Rotation:
         with contextlib.suppress(Exception):
             async with self._route.dialer.dial(address) as socket:
                 return not self.note_refusal(token, await self._route.home.hello(socket, 0, token))
-        # The node may have no room for a second connection. The session then tries the token.
+        # The node may be at its limit of connections. The session then tries the token.
         return token != self._refused

@@ -47,7 +47,7 @@ class Selector:
         return min(self._dial_seconds, SILENCE_SECONDS) if self._avoided else SILENCE_SECONDS
 
     def relay_arguments(self, needs_leader: bool = True) -> Arguments:
-        """Return the arguments of `hello` that ask for a relay, or only for signs of life."""
+        """Return the arguments of `hello` that ask for a relay, or only for keepalives."""
         if self.relay:
             return {"relay": "always"}
         if self.relay is False or not needs_leader:

@@ -47,7 +47,10 @@ class Stream(AsyncGenerator[T, None]):
     def _next(self) -> Awaitable[T]: ...
 
     async def next(self, *, wait: Duration | None = None) -> T:
-        """Wait for the next change. After `wait`, raise `TimeoutError` and stay usable."""
+        """Wait for the next change. After `wait`, raise `TimeoutError` and stay usable.
+
+        A timeout around `anext` leaves it usable too.
+        """
         try:
             async with limited(wait, "nothing changed"):
                 return await self.asend(None)

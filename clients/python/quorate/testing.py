@@ -45,8 +45,8 @@ def binary() -> str:
     )
     if not found:
         raise FileNotFoundError(
-            "the `quorate` program was not found: build it in its repository with "
-            "`cargo install --locked --path .`, or set QUORATE_BINARY"
+            "the `quorate` program was not found: install a release's `quorate_server` wheel, run "
+            "`cargo install --locked --path .` in its repository, or set QUORATE_BINARY"
         )
     # Nodes run in another folder.
     return os.path.abspath(found) if os.sep in found else found

@@ -18,7 +18,17 @@ Outcome: TypeAlias = Literal["done", "refused", "unknown", "cancelled"]
 
 @dataclass(frozen=True, slots=True)
 class CallReport:
-    """A call that has ended. It has no key, value or message, because those can hold secrets."""
+    """A call that has ended. It has no key, value or message, because those can hold secrets.
+
+    The `outcome` is `done`, `refused`, `unknown` or `cancelled`. A cancelled write may still be
+    executed. Locks and queues report the calls that they make. Watches, waiting and renewals are
+    left out. Without a hook, tracing allocates nothing and reads no clock.
+
+    The hook runs with the caller's context variables, so a span that it makes is a child of the
+    caller's. An exception in the hook is logged, and the call ends as it would have. The hook must
+    not block or call the client: the blocking client runs it on its own thread for locks, queues,
+    views and leases.
+    """
 
     operation: str
     """Its name in the protocol, such as `put`."""

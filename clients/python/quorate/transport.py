@@ -132,7 +132,7 @@ class Socket(ClientConnection):
     round_trip = 0.0
     """An upper bound of the seconds that a message needs to the node and back."""
     relay: Mapping[str, object] = MappingProxyType({})
-    """What `hello` has asked of the node. Signs of life come only if it has asked for anything."""
+    """What `hello` has asked of the node. Keepalives come only if it has asked for anything."""
     node = 0
     store = 0
     leader: Leader | None = None
@@ -186,7 +186,7 @@ class Socket(ClientConnection):
         super().data_received(data)
 
     async def replies(self) -> list[tuple[int, Result]]:
-        """Wait for the next message and decode it. A sign of life has no replies."""
+        """Wait for the next message and decode it. A keepalive has no replies."""
         message = await self.recv(decode=False)
         return [] if self._is_sign_of_life(message) else decode(message, self.shape_of)
 
@@ -194,7 +194,7 @@ class Socket(ClientConnection):
         return not message and bool(self.relay)
 
     async def first_result(self) -> Result:
-        """Wait for the answer to a single request. Each sign of life extends the wait."""
+        """Wait for the answer to a single request. Each keepalive extends the wait."""
         asked_at = now()
         while True:
             async with timeout(self.patience):

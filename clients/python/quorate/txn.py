@@ -96,6 +96,8 @@ class Txn:
         """Only if the key has that value. `op` is `=`, `!=`, `<` or `>`.
 
         `<` and `>` compare numbers if `value` is an integer, and bytes otherwise.
+
+        Text such as `"50"` could mean either, and is refused.
         """
         if op in ("<", ">") and isinstance(value, int):
             return self._if(key, "number", op, as_number("value", value))

@@ -28,6 +28,9 @@ class View:
     """The keys of a prefix as they were at `revision`. Reading them sends no request.
 
     It never shows a part of a transaction. During an outage it keeps its contents, and `age` grows.
+
+    Open it with `async with`, or await `ready` and `close`. A write appears in the view a moment
+    after it completes.
     """
 
     def __init__(self, client: Client, prefix: bytes, wait: Duration | None = None) -> None:
@@ -61,7 +64,10 @@ class View:
         return float("inf") if self._confirmed_at is None else now() - self._confirmed_at
 
     def get(self, key: Data) -> Entry | None:
-        """Return the entry of a key, which must begin with the prefix."""
+        """Return the entry of a key, which must begin with the prefix.
+
+        Any other key raises `ValueError`. This costs one look-up in a dict.
+        """
         key = as_bytes(key)
         if not key.startswith(prefix := self._keys["prefix"]):
             raise ValueError(f"{key!r} is outside this view: its keys begin with {prefix!r}")
@@ -70,7 +76,11 @@ class View:
             return self._listing.entries.get(key)
 
     def entries(self) -> Mapping[bytes, Entry]:
-        """Return all entries, in the order of their keys. Later changes leave the result alone."""
+        """Return all entries, in the order of their keys. Later changes leave the result alone.
+
+        After a change, this copies the dict, and first sorts it if a new key has arrived out of
+        order.
+        """
         self._check_ready()
         with self._mutex:
             if self._snapshot is None:

@@ -87,8 +87,8 @@ class Watcher:
         self._updated = asyncio.Event()
         self._has_changes = asyncio.Event()
         """Unlike `_updated`, this wakes no reader for a report of progress."""
-        self._has_room = asyncio.Event()
-        self._has_room.set()
+        self._has_buffer_space = asyncio.Event()
+        self._has_buffer_space.set()
 
     def __enter__(self) -> Watcher:
         self._task = asyncio.create_task(self._run(), name="quorate watch")
@@ -144,13 +144,13 @@ class Watcher:
         self._buffered_bytes += size
         self._has_changes.set()
         if self._buffered_bytes >= BUFFER_BYTES:
-            self._has_room.clear()
+            self._has_buffer_space.clear()
 
     def _pop(self) -> list[Change]:
         changes, size = self._buffer.popleft()
         self._buffered_bytes -= size
         if self._buffered_bytes <= BUFFER_BYTES // 2:
-            self._has_room.set()
+            self._has_buffer_space.set()
         return changes
 
     def _drain(self) -> list[Change]:
@@ -171,7 +171,7 @@ class Watcher:
                 self.next_revision = (await self._after)["revision"] + 1
                 self._updated.set()
             while not self._error:
-                await self._has_room.wait()
+                await self._has_buffer_space.wait()
                 if connection := self._pool.connection(avoid=self._failures):
                     await self._receive_from(connection)
                 else:
@@ -230,7 +230,7 @@ class Watcher:
         else:
             self.next_revision = self.next_revision or result["ok"]["revision"] + 1
         self._updated.set()
-        return self._has_room.is_set()
+        return self._has_buffer_space.is_set()
 
     def _on_event(self, event: Events) -> None:
         self.confirmed_at = now()

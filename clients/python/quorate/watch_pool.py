@@ -69,7 +69,7 @@ class WatchConnection:
         self.task = asyncio.create_task(self._run(delay), name="quorate watches")
 
     @property
-    def has_room(self) -> bool:
+    def has_free_slot(self) -> bool:
         """Whether it can take another watch."""
         return len(self._subscriptions) < self._capacity
 
@@ -218,11 +218,11 @@ class WatchPool:
         """The tasks of the watches, which end with the pool."""
 
     def connection(self, avoid: Collection[str]) -> WatchConnection | None:
-        """Return a connection with room, or `None` if every known address is to be avoided."""
+        """Return a connection with a free slot, or `None` if all known addresses are avoided."""
         if self.is_closed:
             raise closed()
         for connection in self._connections:
-            if connection.has_room and connection.address not in avoid:
+            if connection.has_free_slot and connection.address not in avoid:
                 return connection
         candidates = [address for address in self._route.endpoints if address not in avoid]
         if not candidates:

@@ -100,6 +100,10 @@ class Queue:
 
         With `txn`, the item is added atomically with its operations, and only if its conditions
         hold. The result is then a `Queued`. No worker gets the item for `delay` seconds.
+
+        If a condition fails, the `Queued` is false, its `number` is `None`, and the operations
+        after `otherwise()` run. With `if_held`, a program that has lost its lock or its leadership
+        queues nothing.
         """
         arguments = item_arguments(self._name, value, delay)
         if txn is None:
@@ -114,6 +118,10 @@ class Queue:
 
         `wait` limits the seconds until `TimeoutError`. With 0 an item must be ready already.
         If a full store refuses the claim until then, that refusal is raised instead.
+
+        A claim that is under way at the end of `wait` gets up to one more second. While a full
+        store refuses claims, this logs a warning and tries again. A `take` that is cancelled gives
+        its item back without counting an attempt.
         """
         seconds = as_limit(wait)
         if item := await self._take_within(math.inf if seconds is None else seconds):
@@ -129,6 +137,9 @@ class Queue:
 
         An item is acknowledged when the handler returns, together with the `Txn` that it may
         return. If the handler raises, the item is given back with that error, which is logged.
+
+        The acknowledgement and the next take are one request. This goes on through outages, and
+        ends when the client is closed. For several workers, run it in several tasks or threads.
         """
         following = None
         while True:

@@ -178,7 +178,7 @@ class Driver:
     async def take_lock(self, name, ttl=10_000, wait=None):
         self.lock = self.db.lock(name, ttl=ttl / 1_000, wait=wait and wait / 1_000)
         taken = asyncio.Event()
-        self.given_up = asyncio.Event()
+        self.cancelled = asyncio.Event()
         self.held = asyncio.create_task(self.hold(taken))
         waiting = asyncio.create_task(taken.wait())
         await asyncio.wait({self.held, waiting}, return_when="FIRST_COMPLETED")
@@ -189,11 +189,11 @@ class Driver:
     async def hold(self, taken):
         async with self.lock:
             taken.set()
-            await self.given_up.wait()
+            await self.cancelled.wait()
 
     async def release_lock(self):
         if self.held:
-            self.given_up.set()
+            self.cancelled.set()
             await self.held
         else:
             await self.lock.release()

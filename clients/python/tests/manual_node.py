@@ -84,7 +84,7 @@ async def manual_node(*held, **limits):
         gc.collect()
 
 
-async def given_up(node, call):
+async def cancelled(node, call):
     """Cancel a call once the node holds its request. Return that request."""
     task = asyncio.ensure_future(call)
     request = await node.next()

@@ -10,12 +10,12 @@ from websockets.exceptions import ConnectionClosed
 SMALL_FILES = "[storage]\npreallocate_bytes = 1_048_576\n"
 
 
-async def line(db, name):
+async def wait_queue(db, name):
     return [entry async for entry in db.scan(prefix=f"lock/{name}/")]
 
 
-async def line_reaches(db, name, length):
-    while len(await line(db, name)) != length:
+async def wait_queue_reaches(db, name, length):
+    while len(await wait_queue(db, name)) != length:
         await asyncio.sleep(0.02)
 
 

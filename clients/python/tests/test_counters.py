@@ -7,7 +7,7 @@ import pickle
 import signal
 
 import pytest
-from manual_node import given_up, manual_node, round_trip
+from manual_node import cancelled, manual_node, round_trip
 
 import quorate
 from quorate import Txn, sync, testing
@@ -55,7 +55,7 @@ def test_a_payment_runs_only_the_operations_of_its_outcome(endpoints):
 @pytest.mark.parametrize("is_short", [False, True])
 async def test_a_late_reply_to_a_cancelled_payment_says_whether_it_was_paid(is_short):
     async with manual_node("transaction") as node, quorate.connect(node.address) as db:
-        request = await given_up(node, db.spend("ann", 1))
+        request = await cancelled(node, db.spend("ann", 1))
         await request.succeed(succeeded=True, results=[{}, {"succeeded": is_short, "results": []}])
         await round_trip(db)
         [unknown] = db.unresolved()

@@ -5,7 +5,7 @@ import gc
 import weakref
 
 import pytest
-from manual_node import given_up, manual_node, until
+from manual_node import cancelled, manual_node, until
 
 import quorate
 from quorate import sync
@@ -23,7 +23,7 @@ async def test_a_dropped_client_disconnects_and_leaves_unknown_writes_resolvable
         tasks = asyncio.all_tasks()
         db = await quorate.connect(node.address)
         if has_unknown:
-            await given_up(node, db.put("a", ""))
+            await cancelled(node, db.put("a", ""))
         del db
         await disconnects(node)
         assert bool(node.all("bye")) != has_unknown

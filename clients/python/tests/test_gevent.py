@@ -57,19 +57,19 @@ def test_asyncio_runs_beside_a_client_and_around_one(endpoints):
     run(endpoints, source)
 
 
-def test_a_waiter_that_is_killed_or_timed_out_leaves_the_line(endpoints):
+def test_a_waiter_that_is_killed_or_timed_out_leaves_the_wait_queue(endpoints):
     source = """
-        def wait_for_line(length):
-            while len(list(db.scan("lock/line/"))) != length:
+        def wait_for_contenders(length):
+            while len(list(db.scan("lock/held/"))) != length:
                 time.sleep(0.01)
 
-        with sync.connect(address) as db, db.lock("line"):
-            waiter = gevent.spawn(db.lock("line", ttl=600).acquire)
-            wait_for_line(2)
+        with sync.connect(address) as db, db.lock("held"):
+            waiter = gevent.spawn(db.lock("held", ttl=600).acquire)
+            wait_for_contenders(2)
             waiter.kill()
             with gevent.Timeout(0.2, False):
-                db.lock("line", ttl=600).acquire()
-            wait_for_line(1)
+                db.lock("held", ttl=600).acquire()
+            wait_for_contenders(1)
     """
     run(endpoints, source)
 

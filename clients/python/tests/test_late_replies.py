@@ -1,9 +1,9 @@
-"""Calls that were given up or refused do not harm later ones."""
+"""Calls that were cancelled or refused do not harm later ones."""
 
 import asyncio
 
 import pytest
-from manual_node import given_up, manual_node, round_trip, until
+from manual_node import cancelled, manual_node, round_trip, until
 
 import quorate
 from quorate.route import Route
@@ -12,17 +12,17 @@ from quorate.route import Route
 @pytest.mark.parametrize("code", ["not_leader", "no_leader", "session_expired"])
 async def test_a_late_refusal_moves_the_client_on(code):
     async with manual_node("put") as node, quorate.connect(node.address) as db:
-        put = await given_up(node, db.put("a", ""))
+        put = await cancelled(node, db.put("a", ""))
         await put.refuse(code)
         await until(lambda: len(node.all("hello")) == 2)
         assert (node.all("hello")[1].hello["session"] is None) == (code == "session_expired")
         assert await db.resolve(*db.unresolved()) is None
 
 
-async def test_a_given_up_write_that_is_refused_is_acknowledged():
+async def test_a_cancelled_write_that_is_refused_is_acknowledged():
     async with manual_node("put") as node, quorate.connect(node.address) as db:
-        executed = await given_up(node, db.put("a", ""))
-        refused = await given_up(node, db.put("b", ""))
+        executed = await cancelled(node, db.put("a", ""))
+        refused = await cancelled(node, db.put("b", ""))
         await executed.succeed(revision=5)
         await refused.refuse("overloaded")
         await round_trip(db)
@@ -39,7 +39,7 @@ async def test_a_refused_write_in_doubt_is_left_behind_on_its_connection():
     async with manual_node("put") as node, quorate.connect(node.address) as db:
         writing = asyncio.create_task(db.put("a", ""))
         await (await node.next()).refuse("unknown_outcome")
-        refused = await given_up(node, writing)
+        refused = await cancelled(node, writing)
         await refused.refuse("overloaded")
         await round_trip(db)
         await db.delete("b")
@@ -48,9 +48,9 @@ async def test_a_refused_write_in_doubt_is_left_behind_on_its_connection():
         assert later.socket is not refused.socket
 
 
-async def test_given_up_writes_fill_the_window_and_unsent_ones_are_never_sent():
+async def test_cancelled_writes_fill_the_window_and_unsent_ones_are_never_sent():
     async with manual_node("put", window=1) as node, quorate.connect(node.address) as db:
-        put = await given_up(node, db.put("a", ""))
+        put = await cancelled(node, db.put("a", ""))
         with pytest.raises(quorate.NotExecuted):
             await db.within(0.05).put("b", "")
         await put.succeed()
@@ -77,7 +77,7 @@ async def test_a_renewal_does_not_wait_after_overload(monkeypatch, is_draining):
     async with manual_node("put") as node, quorate.connect(node.address) as db:
         monkeypatch.setattr(Route, "back_off", lambda _: 600)
         if is_draining:
-            await given_up(node, db.put("a", ""))
+            await cancelled(node, db.put("a", ""))
         writing = asyncio.create_task(db.put("b", ""))
         await (await node.next()).refuse("overloaded")
         for _ in range(3):

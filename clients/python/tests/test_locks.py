@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import pytest
-from support import SMALL_FILES, line, line_reaches
+from support import SMALL_FILES, wait_queue, wait_queue_reaches
 
 import quorate
 from quorate import Txn, sync, testing
 
 LONG = 600
-"""A time to live that no test outlasts, so that only a release can empty a line."""
+"""A time to live that no test outlasts, so that only a release can empty a wait queue."""
 
 
 async def take(lock):
@@ -26,7 +26,7 @@ async def test_wait_zero_takes_a_free_lock_and_leaves_a_held_one(endpoints):
         for wait in (0, 0.001, 0.1):
             with pytest.raises(TimeoutError, match="lock/try/"):
                 await take(db.lock("try", ttl=LONG, wait=wait))
-            await line_reaches(db, "try", 1)
+            await wait_queue_reaches(db, "try", 1)
 
 
 @pytest.mark.parametrize("is_held", [False, True])
@@ -42,7 +42,7 @@ async def test_a_waiter_leaves_wherever_and_however_often_it_is_cancelled(endpoi
                 await asyncio.sleep(0)
             while waiter.cancel():
                 await asyncio.sleep(0)
-        await line_reaches(db, "cancel", int(is_held))
+        await wait_queue_reaches(db, "cancel", int(is_held))
 
 
 async def test_tasks_that_share_a_lock_object_take_turns(endpoints):
@@ -57,7 +57,7 @@ async def test_tasks_that_share_a_lock_object_take_turns(endpoints):
 
         await asyncio.gather(*[add() for _ in range(8)])
         assert (await db.get("tasks")).text == "x" * 8
-        assert await line(db, "tasks") == []
+        assert await wait_queue(db, "tasks") == []
 
 
 def test_threads_that_share_a_lock_object_take_turns(endpoints):
@@ -130,7 +130,7 @@ async def test_release_warns_of_a_loss(endpoints, caplog):
 async def test_releasing_inside_the_block_is_not_a_loss(endpoints):
     async with quorate.connect(endpoints) as db, db.lock("early") as lock:
         await lock.release()
-        assert await line(db, "early") == []
+        assert await wait_queue(db, "early") == []
 
 
 async def test_waiting_continues_through_an_outage():
@@ -139,7 +139,7 @@ async def test_waiting_continues_through_an_outage():
             hasty = db.within(0.5)
             before = asyncio.create_task(take(hasty.lock("out", ttl=1)))
             quitter = asyncio.create_task(take(db.lock("out", ttl=LONG)))
-            await line_reaches(db, "out", 3)
+            await wait_queue_reaches(db, "out", 3)
             cluster.kill(1)
             during = asyncio.create_task(take(hasty.lock("out")))
             quitter.cancel()
@@ -148,7 +148,7 @@ async def test_waiting_continues_through_an_outage():
             await asyncio.to_thread(cluster.start)
             await held.release()
             assert min(await asyncio.gather(before, during)) > held.fence
-            await line_reaches(db, "out", 0)
+            await wait_queue_reaches(db, "out", 0)
 
 
 async def test_500_waiters_need_no_second_connection():
@@ -209,9 +209,9 @@ async def test_a_holder_may_wait_for_its_next_turn_in_a_task(endpoints):
         await lock.acquire()
         first = lock.fence
         waiting = asyncio.create_task(lock.acquire())
-        await line_reaches(db, "turns", 2)
+        await wait_queue_reaches(db, "turns", 2)
         await lock.release()
         await waiting
         assert lock.fence > first
         await lock.release()
-        await line_reaches(db, "turns", 0)
+        await wait_queue_reaches(db, "turns", 0)

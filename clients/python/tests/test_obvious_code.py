@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from manual_node import manual_node, until
-from support import line
+from support import wait_queue
 
 import quorate
 from quorate import Txn, sync
@@ -191,7 +191,7 @@ async def test_close_keeps_a_lock_until_its_block_has_ended(endpoints, caplog):
                 await asyncio.Event().wait()
             finally:
                 await asyncio.sleep(0.2)
-                seen.extend(await line(other, "busy"))
+                seen.extend(await wait_queue(other, "busy"))
 
     seen = []
     inside = asyncio.Event()
@@ -201,7 +201,7 @@ async def test_close_keeps_a_lock_until_its_block_has_ended(endpoints, caplog):
         await db.close()
         with pytest.raises(quorate.Lost):
             await working
-        assert (len(seen), await line(other, "busy"), caplog.messages) == (1, [], [])
+        assert (len(seen), await wait_queue(other, "busy"), caplog.messages) == (1, [], [])
 
 
 def test_close_leaves_the_lock_of_a_block_that_does_not_end(endpoints):

@@ -1,4 +1,4 @@
-"""Forks, exits, signals and `close` never hang a program or leave it in a line."""
+"""Forks, exits, signals and `close` never hang a program or leave it in a wait queue."""
 
 import contextlib
 import signal
@@ -101,18 +101,18 @@ def test_ctrl_c_in_a_watch_is_a_keyboard_interrupt(endpoints):
 WAITERS = {
     "interrupted": """
         try:
-            db.lock("line", ttl=600).__enter__()
+            db.lock("held", ttl=600).__enter__()
         except KeyboardInterrupt:
             pass
     """,
     "daemon thread at exit": """
-        threading.Thread(target=db.lock("line", ttl=600).__enter__, daemon=True).start()
+        threading.Thread(target=db.lock("held", ttl=600).__enter__, daemon=True).start()
         sys.stdin.read()
     """,
     "task at the end of its loop": """
         async def main():
             db = await quorate.connect(sys.argv[1])
-            waiter = asyncio.create_task(db.lock("line", ttl=600).acquire())
+            waiter = asyncio.create_task(db.lock("held", ttl=600).acquire())
             await asyncio.to_thread(sys.stdin.read)
         asyncio.run(main())
     """,
@@ -120,13 +120,13 @@ WAITERS = {
 
 
 @pytest.mark.parametrize("waiter", WAITERS)
-def test_a_program_that_ends_leaves_the_line(endpoints, waiter):
-    with sync.connect(endpoints) as db, db.lock("line", wait=30):
+def test_a_program_that_ends_leaves_the_wait_queue(endpoints, waiter):
+    with sync.connect(endpoints) as db, db.lock("held", wait=30):
         with program(endpoints, WAITERS[waiter]) as process:
-            wait_for_keys(db, "lock/line/", 2)
+            wait_for_keys(db, "lock/held/", 2)
             if waiter == "interrupted":
                 process.send_signal(signal.SIGINT)
-        wait_for_keys(db, "lock/line/", 1)
+        wait_for_keys(db, "lock/held/", 1)
 
 
 def test_close_wakes_every_thread(endpoints):

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from manual_node import given_up, manual_node, until
+from manual_node import cancelled, manual_node, until
 
 import quorate
 from quorate import sync
@@ -52,7 +52,7 @@ async def test_its_end_in_the_middle_of_a_move_releases_both_leases():
 
 async def test_a_cancelled_start_releases_its_lease():
     async with manual_node("put") as node, quorate.connect(node.address) as db:
-        put = await given_up(node, db.register("a", "", ttl=600).ready())
+        put = await cancelled(node, db.register("a", "", ttl=600).ready())
         await until(lambda: revoked(node) == {put.arguments["lease"]})
 
 

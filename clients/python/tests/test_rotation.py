@@ -1,7 +1,7 @@
 """Nothing keeps a client at its old token for long, unless the new one is refused."""
 
 import pytest
-from manual_node import given_up, manual_node, until
+from manual_node import cancelled, manual_node, until
 
 import quorate
 from quorate import rotation
@@ -22,8 +22,8 @@ def tokens(node, with_session=True):
 async def test_housekeeping_and_late_results_do_not_keep_the_old_token():
     token = "old"
     async with manual_node("put") as node, quorate.connect(node.address, token=lambda: token) as db:
-        await (await given_up(node, db.lock("a").acquire())).refuse("internal")
-        await (await given_up(node, db.put("a", ""))).succeed(revision=5)
+        await (await cancelled(node, db.lock("a").acquire())).refuse("internal")
+        await (await cancelled(node, db.put("a", ""))).succeed(revision=5)
         token = "new"
         await until(lambda: "new" in tokens(node))
         assert (await db.status())["token"] == "new"
@@ -33,7 +33,7 @@ async def test_housekeeping_and_late_results_do_not_keep_the_old_token():
 async def test_an_unknown_write_keeps_the_old_token_for_a_limited_time(monkeypatch):
     token = "old"
     async with manual_node("put") as node, quorate.connect(node.address, token=lambda: token) as db:
-        await (await given_up(node, db.put("a", ""))).refuse("internal")
+        await (await cancelled(node, db.put("a", ""))).refuse("internal")
         token = "new"
         await until(lambda: tokens(node, with_session=False))
         for _ in range(20):

@@ -5,7 +5,7 @@ import contextvars
 import threading
 
 import pytest
-from manual_node import given_up, manual_node, until
+from manual_node import cancelled, manual_node, until
 
 import quorate
 from quorate import sync, tracing
@@ -32,7 +32,7 @@ async def test_each_outcome_is_reported_with_its_attempts():
         refused = asyncio.create_task(db.put("secret", "secret"))
         await (await node.next()).refuse("permission_denied")
         await asyncio.gather(refused, return_exceptions=True)
-        await given_up(node, db.put("secret", "secret"))
+        await cancelled(node, db.put("secret", "secret"))
         unanswered = asyncio.create_task(db.put("secret", "secret"))
         await node.next()
         await db.close()

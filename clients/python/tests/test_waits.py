@@ -35,7 +35,7 @@ async def test_what_needs_a_watch_fails_at_the_limit_of_connections_with_its_nam
 
 
 async def test_a_running_watch_that_meets_a_limit_warns_once_and_goes_on(caplog):
-    limit = {"error": {"code": "overloaded", "message": "no room (limits.watches)"}}
+    limit = {"error": {"code": "overloaded", "message": "too many (limits.watches)"}}
     async with manual_node("watch") as node, quorate.connect(node.address) as db:
         changes = db.watch("a", from_revision=1)
         request = await node.next()

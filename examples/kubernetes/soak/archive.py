@@ -37,7 +37,7 @@ class Archive:
         self._machine.wait_for("the archive to catch up", lambda: self._reaches(revision))
         spans = self._cluster.ask("backup", "verify", str(self.directory))["spans"]
         if is_broken(spans):
-            raise ExampleError(f"the archive has a gap, or a new line: {spans}")
+            raise ExampleError(f"the archive has a gap, or a new timeline: {spans}")
         self._checks += 1
 
     def restore(self, cleanup: ExitStack) -> Verdict:

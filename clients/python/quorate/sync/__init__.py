@@ -8,6 +8,18 @@
 
 Threads may share a client. Its connection runs on a background thread.
 After a fork, the child opens its own connection at its first call.
+
+Open locks, leases, queue items and iterators stay with the parent.
+
+The background thread renews leases, and Ctrl-C cannot interrupt it. It also runs `on_state` and the
+token function. If one of those blocks the thread, calls raise `NotExecuted` (`timeout`) or
+`Unknown` a second after their deadline or `wait`, and calls without a time limit keep waiting. If
+an error ends the thread, every wait ends at once with `NotExecuted` (`closed`) or `Unknown`, and
+locks count as lost.
+
+Under gevent, the thread is still a real one, and a call blocks only its greenlet. Several clients
+and `asyncio.run` work side by side. `on_state` must not spawn greenlets, because the client's
+thread does not run them. Under eventlet, `connect` raises `RuntimeError`.
 """
 
 from ..composed import Spent

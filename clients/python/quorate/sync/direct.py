@@ -27,13 +27,13 @@ T = TypeVar("T")
 class BlockingAnswer:
     """The outcome of a call, for the one thread that waits for it."""
 
-    __slots__ = ("_background", "_signal", "_until", "call", "is_given_up", "outcome")
+    __slots__ = ("_background", "_signal", "_until", "call", "is_cancelled", "outcome")
 
     def __init__(self, background: Background, name: str, arguments: Arguments, deadline: float):
         if background.is_current:
             raise RuntimeError(WAITS_FOR_ITSELF)
         self.outcome: Result | BaseException | None = None
-        self.is_given_up = False
+        self.is_cancelled = False
         self.call = background.client._session.new_call(name, arguments, self, deadline)
         self._background = background
         self._signal = new_signal()
@@ -41,7 +41,7 @@ class BlockingAnswer:
 
     def done(self) -> bool:
         """Return whether the outcome has arrived, or is no longer awaited."""
-        return self.outcome is not None or self.is_given_up
+        return self.outcome is not None or self.is_cancelled
 
     def set_result(self, result: Result, /) -> None:
         """Deliver a result."""
@@ -67,7 +67,7 @@ class BlockingAnswer:
     def _give_up(self) -> QuorateError:
         """Decide without the thread, which has ended or is blocked."""
         # From here on the call gets no id, and without one it is never sent.
-        self.is_given_up = True
+        self.is_cancelled = True
         call = self.call
         number = call.id
         background = self._background
@@ -106,12 +106,12 @@ class DirectClient(Client):
             return answer.wait()
         except BaseException as error:
             # Ctrl-C, or whatever a signal handler raises.
-            if error is not answer.outcome and not answer.is_given_up:
+            if error is not answer.outcome and not answer.is_cancelled:
                 self._background.clean_up(self._abandon(answer, error), CLEANUP_SECONDS)
             raise
 
     async def _abandon(self, answer: BlockingAnswer, interrupt: BaseException) -> None:
-        answer.is_given_up = True
+        answer.is_cancelled = True
         unknown = self._session.abandon(answer.call)
         interrupt.__cause__ = interrupt.__cause__ or unknown
 

@@ -15,10 +15,10 @@ from ..election import Candidate
 from ..election import Election as AsyncElection
 from ..errors import Lost, NotExecuted
 from ..lease import Lease as AsyncLease
-from ..line import Place
 from ..lock import Hold
 from ..lock import Lock as AsyncLock
 from ..txn import Committed, Txn
+from ..wait_queue import Place
 from ..wire import Data, Value, as_value
 from .direct import complete
 from .streams import Leaders
@@ -114,7 +114,7 @@ class Lock:
 
     @property
     def fence(self) -> int:
-        """A number above that of every earlier holder. Other systems can refuse lower ones."""
+        """The fencing token. It grows with each holder, so other systems can refuse lower ones."""
         return self._hold.place.fence
 
     @property
@@ -136,7 +136,7 @@ class Lock:
 
     @property
     def key(self) -> bytes:
-        """The holder's key in the line."""
+        """The holder's key in the wait queue."""
         return self._hold.place.key
 
     @property

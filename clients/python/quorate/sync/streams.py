@@ -123,6 +123,10 @@ class View:
 
     Its first use waits, within the deadline, until the keys have been read. A forked child that
     cannot read them serves its parent's copy.
+
+    If the first use cannot read the keys within the deadline, it raises `NotExecuted`. A forked
+    child waits at most a second for current keys, and `age` then gives the age of its parent's
+    copy.
     """
 
     def __init__(self, client: Client, prefix: bytes, wait: Duration | None = None) -> None:

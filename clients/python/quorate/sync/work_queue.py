@@ -89,7 +89,7 @@ class Item:
     def give_back(
         self, delay: Duration | None = None, *, error: BaseException | str | None = None
     ) -> None:
-        """Return the item to its place in the queue. See `quorate.Item.give_back`."""
+        """Return the item to its position in the queue. See `quorate.Item.give_back`."""
         self._give_back(self._item._failure(delay, error))
 
     def give_back_untried(self) -> None:

@@ -1,4 +1,4 @@
-// A call that was given up undoes only what it did itself, whenever its requests arrive.
+// A call that was cancelled undoes only what it did itself, whenever its requests arrive.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-"""The line of a lock, which the clients of all languages share.
+"""The wait queue of a lock, which the clients of all languages share.
 
 Each waiter writes the key `lock/NAME/LEASE` with its lease. The oldest key holds the lock.
 The node tells each waiter when its turn has come, and each holder when its key is gone.
@@ -27,7 +27,7 @@ NO_REVISION = (1 << 63) - 1
 
 
 class Place:
-    """One place in a line. It is used once."""
+    """One place in a wait queue. It is used once."""
 
     def __init__(self, client: Client, prefix: bytes, ttl: float) -> None:
         self.lease = Lease(client, ttl, is_plain=False)
@@ -44,7 +44,7 @@ class Place:
         return self._was_removed or self.lease.is_lost
 
     async def join(self, holder: bytes) -> None:
-        """Join the end of the line."""
+        """Join the end of the wait queue."""
         await self.lease.__aenter__()
         self.key = self._prefix + f"{self.lease.number:0{LEASE_DIGITS}x}".encode()
         try:
@@ -66,7 +66,7 @@ class Place:
             async with timeout(None if until is None else until - now()):
                 state = await self._wait.leaves("waiting")
         if state != "turn" or self.lease.is_lost:
-            raise Lost("this client lost its place while it was waiting in line")
+            raise Lost("this client lost its place in the wait queue")
 
     async def wait_until_lost(self) -> None:
         """Wait until the key is removed or the lease is lost."""

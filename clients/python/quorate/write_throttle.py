@@ -6,7 +6,7 @@ MIN_BYTES = 1 << 20
 """The limit never falls below this."""
 
 
-class Room:
+class WriteThrottle:
     """The writes that a connection has yet to answer. This class does no I/O."""
 
     def __init__(self) -> None:
@@ -14,9 +14,9 @@ class Room:
         self._bytes = 0
         self._limit = math.inf
         self._is_refusing = False
-        """After one refusal the node refuses all later writes, whatever room it has."""
+        """After one refusal the node refuses all later writes, even if it has memory for them."""
 
-    def has(self, size: int) -> bool:
+    def fits(self, size: int) -> bool:
         """Return whether a write of this size may be sent. One write is always allowed."""
         return not self._bytes or self._bytes + size <= self._limit
 

@@ -1,8 +1,8 @@
-// How the line of a lock or an election is stored.
+// How the wait queue of a lock or an election is stored.
 //
-// Each contender has a place in the line: the key `lock/NAME/LEASE` or `election/NAME/LEASE`, which
-// belongs to that lease. The oldest place holds the lock. Revoking the lease leaves the line, even
-// while the write of the place is still on its way.
+// Each contender has a place in the wait queue: the key `lock/NAME/LEASE` or `election/NAME/LEASE`,
+// which belongs to that lease. The oldest place holds the lock. Revoking the lease removes the
+// place, even while its write is still on its way.
 
 import { asBytes } from "./wire.js";
 
@@ -21,7 +21,7 @@ export function placeKey(prefix, lease) {
 }
 
 /**
- * The places among the entries, oldest first. Other entries belong to lines with longer names.
+ * The places among the entries, oldest first. Other entries belong to locks with longer names.
  * @param {string} prefix
  * @param {Entry[]} entries
  */
