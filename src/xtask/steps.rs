@@ -238,7 +238,7 @@ static AFTER_CI: [Step; 3] = [
     },
     Step {
         name: "files",
-        summary: "the archive, the Debian package, the wheel and their checksums, in target/files",
+        summary: "the packages of the server and the clients, and their checksums, in target/files",
         needs: PACKAGING_A_RELEASE,
         work: Work::Alone("packaging/build dist target/files; packaging/test target/files"),
     },
