@@ -29,11 +29,12 @@ fn leads_somewhere(from: &Path, link: &str) -> bool {
 
 #[test]
 fn every_link_on_the_pages_leads_to_its_heading() {
-    let mut pages = super::pages();
-    for name in ["CHANGELOG.md", "CONTRIBUTING.md", "src/client/README.md"] {
-        let path = super::root().join(name);
-        pages.push((path.clone(), std::fs::read_to_string(path).unwrap()));
-    }
+    let folders = ["actors", "clients", "docs", "examples", "packaging", "src", "tests"];
+    let in_folders = folders.into_iter().flat_map(|it| super::pages_in(&super::root().join(it)));
+    let at_the_top = ["CHANGELOG.md", "CONTRIBUTING.md", "README.md", "SECURITY.md"];
+    let paths = in_folders.chain(at_the_top.map(|name| super::root().join(name)));
+    let pages: Vec<_> =
+        paths.map(|path| (path.clone(), std::fs::read_to_string(path).unwrap())).collect();
     let mut count = 0;
     for (page, text) in &pages {
         let rests = prose(text).flat_map(|line| line.split("](").skip(1));

@@ -4,7 +4,6 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 use clap::CommandFactory;
 use quorate::cli::args::Cli;
@@ -32,11 +31,10 @@ fn root() -> &'static Path {
 /// `<!-- end: BLOCK -->`. With `QUORATE_REWRITE=1`, writes it there. Empty lines around the text do
 /// not count.
 pub(super) fn generated(page: &str, block: &str, text: &str) {
-    // Tests run side by side, and two of them may rewrite blocks of the same page.
-    static PAGES: Mutex<()> = Mutex::new(());
-    let _only_writer = PAGES.lock().unwrap_or_else(PoisonError::into_inner);
-
     let path = root().join(page);
+    // Tests run side by side, and two of them may rewrite blocks of the same page.
+    let only_writer = std::fs::File::open(&path).unwrap();
+    only_writer.lock().unwrap();
     let whole = std::fs::read_to_string(&path).unwrap();
     let begin = format!("<!-- begin: {block} -->");
     let end = format!("<!-- end: {block} -->");
@@ -63,6 +61,8 @@ fn pages() -> Vec<(PathBuf, String)> {
 
 fn pages_in(folder: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let is_made = |path: &PathBuf| ["target", "node_modules"].iter().any(|it| path.ends_with(it));
+    let paths = paths.filter(|path| !is_made(path));
     let files = paths.flat_map(|path| if path.is_dir() { pages_in(&path) } else { vec![path] });
     files.filter(|path| path.extension().is_some_and(|end| end == "md")).collect()
 }
