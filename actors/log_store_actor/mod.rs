@@ -16,7 +16,7 @@ use quorate_protocol::types::{Index, NodeId};
 use quorate_raft as raft;
 use quorate_raft::LogStore;
 
-use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, MarkDurable};
+use crate::messages::{Drain, Fetch, Fetched, Flush, MarkDurable, Persist, Persisted, ReadLog};
 use crate::monitoring::metrics::Metrics;
 use crate::node_status::event_store_handle::EventStore;
 use crate::node_status::findings::SharedFindings;

@@ -40,7 +40,13 @@ impl EventStoreActor {
         // Rates count from the first sample, so it is taken before any client is served.
         metrics.extend_history(&node_status);
         let event_log = EventLog::after(node_status.node(), earlier);
-        Self { node_status, metrics, events: RecentEvents::default(), event_log, mailbox: Some(mailbox) }
+        Self {
+            node_status,
+            metrics,
+            events: RecentEvents::default(),
+            event_log,
+            mailbox: Some(mailbox),
+        }
     }
 
     fn observe(&mut self, ctx: &mut Context<Self>) {

@@ -316,10 +316,7 @@ impl Client {
     /// See [`Client::call`]. The session then expires after its time to live.
     pub async fn close(self) -> Result<(), Error> {
         let outage = || Err(Error::Unreachable { reason: OUTAGE_REASON.to_owned() });
-        self.unless_out_of_service(self.call(Op::Bye, None))
-            .await
-            .unwrap_or_else(outage)
-            .map(drop)
+        self.unless_out_of_service(self.call(Op::Bye, None)).await.unwrap_or_else(outage).map(drop)
     }
 
     /// Executes any operation. `deadline` is measured from now, and defaults to the client's.

@@ -58,11 +58,9 @@ impl SharedClusterCheck {
             }
             if decision == HelloDecision::Accept {
                 let time_limit = cluster_check.most_time_limit.max(opening * 5 / 2);
-                let _ = timeout(
-                    time_limit,
-                    cluster_check.confirm_store(&address, &reply, &question),
-                )
-                .await;
+                let _ =
+                    timeout(time_limit, cluster_check.confirm_store(&address, &reply, &question))
+                        .await;
                 decision = cluster_check.check().judge_store(&address, &reply);
             }
             let warnings = cluster_check.check().take_warnings();
@@ -90,12 +88,7 @@ impl SharedClusterCheck {
 
     /// Asks other nodes, until one confirms that this node has the client's store, or all have
     /// answered.
-    async fn confirm_store(
-        &self,
-        address: &str,
-        reply: &Introduction,
-        question: &ClusterQuestion,
-    ) {
+    async fn confirm_store(&self, address: &str, reply: &Introduction, question: &ClusterQuestion) {
         let nodes_to_ask = self.check().nodes_to_ask(address, reply);
         let mut pending: FuturesUnordered<_> =
             nodes_to_ask.into_iter().map(|witness| question.ask(witness)).collect();

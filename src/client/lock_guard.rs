@@ -45,7 +45,8 @@ pub enum LockError {
 /// # Limits
 /// * A paused program can still write to *other* systems when it resumes. Those systems must reject
 ///   fencing tokens lower than one they have seen.
-/// * Fencing tokens can go back if the store is restored from an older backup.
+/// * After a restore, fencing tokens go on growing only if the clocks are right, or if the restore
+///   was given a sufficient revision jump.
 #[derive(Debug)]
 #[must_use = "dropping this value releases the lock or the leadership"]
 pub struct Held {

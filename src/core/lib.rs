@@ -34,13 +34,13 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
 pub mod applied_watermark;
+pub mod bootstrap;
 pub mod capacity;
 pub mod connection;
 pub mod corruption_check;
 pub mod feature_levels;
 pub mod file_consistency;
 pub mod forward;
-pub mod bootstrap;
 pub mod fs;
 pub mod full_store;
 pub mod gateway;

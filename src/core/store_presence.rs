@@ -37,7 +37,8 @@ pub enum StorePresence {
 impl StorePresence {
     /// Why a node with this status has no store.
     pub(crate) fn missing(raft: &Status) -> Self {
-        let is_bootstrap_member = raft.added == Some(Index(0)) && raft.membership.member(raft.id).is_some();
+        let is_bootstrap_member =
+            raft.added == Some(Index(0)) && raft.membership.member(raft.id).is_some();
         if raft.lacks_state {
             Self::Lost
         } else if is_bootstrap_member && raft.known_commit <= raft.last_index {

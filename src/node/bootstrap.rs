@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_actors::lifecycle::Start;
 use quorate_actors::node_status::first_start::FirstStart;
 use quorate_config::{Config, Node};
-use quorate_core::bootstrap::{FIRST_TERM, Bootstrap, bootstrap_members};
+use quorate_core::bootstrap::{Bootstrap, FIRST_TERM, bootstrap_members};
 use quorate_core::wal::Keep;
 use quorate_protocol::types::Index;
 use quorate_store::data_dir::DataDir;

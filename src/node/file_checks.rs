@@ -15,7 +15,7 @@ use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::open_file_check::OpenFileCheck;
 
 use crate::start::{Launcher, decide_opened, require_disk};
-use crate::{exposure, jwt, last_heard, event_log_file, tls};
+use crate::{event_log_file, exposure, jwt, last_heard, tls};
 
 /// Reads the configuration as the next start would, or returns the report of its errors.
 pub type Reread = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;

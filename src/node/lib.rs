@@ -16,11 +16,12 @@ mod owner_requests;
 #[doc(hidden)]
 pub mod boot;
 #[doc(hidden)]
+pub mod bootstrap;
+mod event_log_file;
+#[doc(hidden)]
 pub mod exposure;
 #[doc(hidden)]
 pub mod file_checks;
-#[doc(hidden)]
-pub mod bootstrap;
 #[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
@@ -36,7 +37,6 @@ pub mod settings;
 #[doc(hidden)]
 pub mod start;
 mod state_files;
-mod event_log_file;
 #[doc(hidden)]
 pub mod tls;
 

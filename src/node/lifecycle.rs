@@ -21,7 +21,7 @@ use crate::loopback::{self, LoopbackAddresses};
 use crate::open_files::Share;
 use crate::owner_requests::{OwnerRequest, answer_all, await_ready};
 use crate::start::{self, Launcher};
-use crate::{Config, Ended, Error, ErrorKind, boot, exposure, bootstrap, join, jwt, tls};
+use crate::{Config, Ended, Error, ErrorKind, boot, bootstrap, exposure, join, jwt, tls};
 
 /// How often to look whether the node's locks are free.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -377,7 +377,11 @@ async fn after_an_abandoned_restore_a_timeline_must_be_named_until_a_new_one_beg
     let export = |more| run(archive.command(&cluster, &format!("export --from DEST {more}")));
     wait_until("the write in line 1", || export("--line 1").out.contains("production"));
     let refused = export("");
-    assert!(refused.code == Some(1) && refused.err.contains("--line: timeline 1"), "{}", refused.err);
+    assert!(
+        refused.code == Some(1) && refused.err.contains("--line: timeline 1"),
+        "{}",
+        refused.err
+    );
     assert!(export("--line 2").success().contains("abandoned"));
     drop(follower);
     let _follower = archive.follow(&cluster, "--new-line");

@@ -260,7 +260,10 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
         .await;
         let assert_no_room = |cluster: &Cluster| {
             let (code, said) = cluster.quorate(&["snapshot"]).code_and_text();
-            assert!(code == Some(69) && said.contains("disk space for a checkpoint"), "{code:?} {said}");
+            assert!(
+                code == Some(69) && said.contains("disk space for a checkpoint"),
+                "{code:?} {said}"
+            );
         };
         assert_no_room(&cluster);
         if restarts {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::types::NodeId;
 
-use super::{ALARM, NODE, Record, EventLog};
+use super::{ALARM, EventLog, NODE, Record};
 
 /// The event log of a node's earlier runs.
 #[derive(Debug, Default)]

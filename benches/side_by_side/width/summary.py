@@ -98,5 +98,5 @@ def headline(results: Results) -> str:
         return ""
     return (
         f"In {half} of {total} measurements of single features, the nodes need at most half of "
-        f"etcd's processor time. In {more}, they need more than etcd."
+        f"etcd's CPU time. In {more}, they need more than etcd."
     )

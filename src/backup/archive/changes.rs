@@ -135,7 +135,8 @@ impl<'a> ArchivedChanges<'a> {
                 break;
             }
         }
-        let text = format!("the archive {} has no full backup to read", self.reader.storage.place());
+        let text =
+            format!("the archive {} has no full backup to read", self.reader.storage.place());
         let end = walk.end.ok_or_else(|| Error::new(Cause::Damaged, text))?;
         Ok(Reached { end, knows_author: walk.knows_author })
     }

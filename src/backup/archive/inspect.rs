@@ -114,7 +114,10 @@ fn without_base(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
             (catalog.earliest(timeline), spans.iter().find(|it| it.timeline == timeline)?);
         let is_long = earliest.time_ms + 600_000 < first.begin.time_ms;
         (is_long && earliest.revision < first.begin.revision).then(|| {
-            format!("the logs from {earliest} to {} have no full backup: was one removed?", first.begin)
+            format!(
+                "the logs from {earliest} to {} have no full backup: was one removed?",
+                first.begin
+            )
         })
     };
     catalog.timelines().into_iter().filter_map(of_timeline).collect()

@@ -76,7 +76,8 @@ impl Catalog {
             [timeline] => Ok(timeline),
             [] if named.is_none() => Err(self.not_covered(&self.all_spans(), goal)),
             [] => {
-                let text = format!("it has no such timeline, only {}", self.list(&self.timelines()));
+                let text =
+                    format!("it has no such timeline, only {}", self.list(&self.timelines()));
                 Err(Error::new(Cause::NotCovered, text))
             }
             _ => Err(Error::new(Cause::SeveralLines, self.question(&timelines))),
@@ -95,8 +96,11 @@ impl Catalog {
         let describe = |timeline: &TimelineId| {
             // Two stores that begin at once get the same number.
             let is_unique = timelines.iter().filter(|it| it.number == timeline.number).count() == 1;
-            let name =
-                if is_unique { format!("timeline {}", timeline.number) } else { timeline.to_string() };
+            let name = if is_unique {
+                format!("timeline {}", timeline.number)
+            } else {
+                timeline.to_string()
+            };
             format!("{name}, from {} to {}", self.earliest(*timeline), self.latest(*timeline))
         };
         timelines.iter().map(describe).collect::<Vec<_>>().join("; ")
@@ -144,7 +148,9 @@ impl Catalog {
         let moments: Vec<String> = moments.map(|moment| moment.to_string()).collect();
         let why = match before.and_then(|span| self.break_after(span)) {
             Some(why) => format!("{why}. "),
-            None if matches!(goal, Goal::Newest) => "its newest files have no full backup. ".to_owned(),
+            None if matches!(goal, Goal::Newest) => {
+                "its newest files have no full backup. ".to_owned()
+            }
             None => String::new(),
         };
         let text = match &moments[..] {
@@ -152,7 +158,10 @@ impl Catalog {
                 "it has no full backup, so nothing can be restored".to_owned()
             }
             [] => {
-                format!("that timeline has no full backup. --line can name {}", self.list(&self.timelines()))
+                format!(
+                    "that timeline has no full backup. --line can name {}",
+                    self.list(&self.timelines())
+                )
             }
             [one] => format!("{why}The nearest moment that --to can name is {one}"),
             both => {

@@ -45,8 +45,10 @@ pub struct Levels {
 impl Levels {
     /// The levels known at startup. `has_met` says whether the disk remembers a bootstrap member.
     pub fn at_start(own: NodeId, members: &Membership, has_met: impl Fn(NodeId) -> bool) -> Self {
-        let is_bootstrap_member = |id| members.member(id).is_some_and(|member| member.added == Index(0));
-        let is_new = |id: &NodeId| is_bootstrap_member(own) && is_bootstrap_member(*id) && !has_met(*id);
+        let is_bootstrap_member =
+            |id| members.member(id).is_some_and(|member| member.added == Index(0));
+        let is_new =
+            |id: &NodeId| is_bootstrap_member(own) && is_bootstrap_member(*id) && !has_met(*id);
         Self {
             reported: BTreeMap::from([(own, LEVEL)]),
             never_met: members.ids().filter(is_new).collect(),

@@ -73,7 +73,9 @@ fn only_a_new_node_has_no_log_and_only_a_joining_one_an_empty_log() {
     let new = Evidence { is_initialized: false, log: Ok(None), ..bootstrap_member };
     assert_eq!([judge(&joiner), judge(&new)], [StartupCheck::Start, StartupCheck::Start]);
     let checkpoint = Ok(Checkpoint { position: at(5, 2), is_alone: false });
-    for lost in [bootstrap_member, Evidence { log: Ok(None), ..joiner }, Evidence { checkpoint, ..new }] {
+    for lost in
+        [bootstrap_member, Evidence { log: Ok(None), ..joiner }, Evidence { checkpoint, ..new }]
+    {
         assert_eq!(judge(&lost), StartupCheck::Stop(LogDamage::Lost));
     }
 }

@@ -296,7 +296,9 @@ fn check_etcd_flags(
     let why = match &answers.member_with_data {
         None => return Some(Decision::Wait(PeerQuestion::MembersWithData)),
         Some(MemberWithData::NotFound) => return None,
-        Some(MemberWithData::Caller(address)) => bootstrapped_again(&format!("a member at {address}")),
+        Some(MemberWithData::Caller(address)) => {
+            bootstrapped_again(&format!("a member at {address}"))
+        }
         Some(MemberWithData::Etcd(address)) => format!(
             "the member at {address} has etcd's data, and this one has none, so it does not \
              bootstrap an empty cluster. Put this member's directory back, or replace the member in \

@@ -109,7 +109,7 @@ const NOT_CALLED: Change = |it| it.answers.member_with_data = Some(MemberWithDat
 
 #[test]
 fn each_start_that_goes_on_gets_its_decision() {
-    use Decision::{Force, Bootstrap, Join, Prepare, Read, Repair, Start, TakeOver, Wait};
+    use Decision::{Bootstrap, Force, Join, Prepare, Read, Repair, Start, TakeOver, Wait};
     let fenced = Step::RecordFenced(bootstrapped_again("a member at A"));
     let table: &[(&[Change], Decision)] = &[
         (&[], Bootstrap),

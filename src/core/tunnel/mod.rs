@@ -23,13 +23,13 @@ use crate::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Index, Moment, Position, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
-mod relay_or_redirect;
 mod keepalives;
+mod relay_or_redirect;
 #[cfg(test)]
 mod tests;
 
-pub use relay_or_redirect::{Admission, Situation};
 pub use keepalives::Keepalives;
+pub use relay_or_redirect::{Admission, Situation};
 
 /// A follower that applies an entry this much later than the leader only slows its clients down.
 const LONGEST_LAG: Duration = Duration::from_secs(1);

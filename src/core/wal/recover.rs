@@ -328,7 +328,15 @@ impl Segment {
         let length = self.file.length as u64;
         // Only a seal lets the next segment be created, even if damage hides it.
         let sealed = state.sealed || !self.last;
-        Ok(Tail { sequence, sealed, known_durable: synced, end: end.min(length), chain, length, torn })
+        Ok(Tail {
+            sequence,
+            sealed,
+            known_durable: synced,
+            end: end.min(length),
+            chain,
+            length,
+            torn,
+        })
     }
 
     /// The record at an offset, if it follows the one with the checksum `chain`.
@@ -367,7 +375,8 @@ impl Segment {
         }
         // In a reused file, a clean end is followed by just one empty record header.
         let reused = header.is_some_and(|header| header.reused);
-        let whole = reused && self.file.is_zero(offset, offset + RECORD)? && known_durable.is_none();
+        let whole =
+            reused && self.file.is_zero(offset, offset + RECORD)? && known_durable.is_none();
         let is_clean = whole || self.file.is_zero(offset, self.file.length)?;
         Ok(if is_clean { End::Clean } else { End::Torn })
     }

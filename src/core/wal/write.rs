@@ -8,9 +8,9 @@ use super::format::{
     self, HEADER, Header, Kind, Summary, encode_entry, encode_hard_state, encode_position,
     encode_record, io, record_size,
 };
-use super::repair::{Condition, write_back};
 use super::offset_index::OffsetIndex;
 use super::recover::{Extent, Scan, recover};
+use super::repair::{Condition, write_back};
 use super::segment::{Segment, Spare};
 use super::{Flaw, Keep, Options, Recovered, Terms};
 use crate::fs::Fs;
@@ -252,7 +252,11 @@ impl Wal {
 
     /// Judges the place where a segment's header or one of its records should begin. Returns whether
     /// it has corrected a bit there.
-    pub(super) fn repair_segment(&mut self, sequence: u64, offset: u64) -> Result<bool, StoreError> {
+    pub(super) fn repair_segment(
+        &mut self,
+        sequence: u64,
+        offset: u64,
+    ) -> Result<bool, StoreError> {
         let is_written = (sequence, offset) < (self.segment.sequence, self.segment.end);
         if sequence < self.first().sequence || !is_written {
             return Ok(false);
@@ -470,7 +474,9 @@ impl LogStore for Wal {
     fn repair(&mut self, place: LogPlace) -> Result<(), StoreError> {
         self.usable()?;
         match place {
-            LogPlace::Segment { sequence, offset } => self.repair_segment(sequence, offset).map(drop),
+            LogPlace::Segment { sequence, offset } => {
+                self.repair_segment(sequence, offset).map(drop)
+            }
             LogPlace::Beginning => {
                 let named = self.name_first(self.first().sequence);
                 self.failed = named.clone().err();

@@ -271,7 +271,8 @@ fn is_expected(swap: &CompareAndSwap, reported: Option<&Success>, before: &State
         Expect::Value(value) => before.as_ref().is_some_and(|entry| entry.value == value),
         Expect::ModRevision(revision) => before.as_ref().is_some_and(|entry| {
             let known = entry.modified.low == entry.modified.high;
-            let believed = !matches!(reported, Some(Success::CompareAndSwap { swapped: false, .. }));
+            let believed =
+                !matches!(reported, Some(Success::CompareAndSwap { swapped: false, .. }));
             entry.modified.allows(*revision) && (known || believed)
         }),
     }

@@ -100,7 +100,10 @@ impl<'a> DraftModel<'a> {
             Some(Success::Transaction { succeeded, results, .. }) => {
                 *succeeded == holds
                     && results.len() == ops.len()
-                    && ops.iter().zip(results).all(|(op, reported)| self.execute(op, Some(reported)))
+                    && ops
+                        .iter()
+                        .zip(results)
+                        .all(|(op, reported)| self.execute(op, Some(reported)))
             }
             Some(_) => false,
         }

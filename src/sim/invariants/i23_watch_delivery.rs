@@ -70,7 +70,12 @@ impl WatchDelivery {
 
 /// Whether a watch that ends could have continued, because the lost revisions did not change its
 /// keys.
-fn could_go_on(known: &GlobalState, watch: &Watch, reported: Option<u64>, failure: &Failure) -> bool {
+fn could_go_on(
+    known: &GlobalState,
+    watch: &Watch,
+    reported: Option<u64>,
+    failure: &Failure,
+) -> bool {
     let from = reported.map_or(watch.from_revision, |reported| reported + 1);
     !failure.message.contains("another store") && known.oracle.is_provably_quiet(watch, from)
 }

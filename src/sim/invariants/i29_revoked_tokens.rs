@@ -74,7 +74,9 @@ impl Invariant for RevokedTokens {
                 self.note_token_outcome(*call, outcome);
             }
             Fact::Completed { call, outcome, .. } => {
-                if let (Some(client), Outcome::Done(success)) = (self.unauthorized.remove(call), outcome) {
+                if let (Some(client), Outcome::Done(success)) =
+                    (self.unauthorized.remove(call), outcome)
+                {
                     return Err(format!(
                         "client {client} has no token any more, and its call {call} gave {success:?}"
                     ));

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use quorate_core::file_consistency::StartupCheck;
 use quorate_core::bootstrap::FIRST_TERM;
+use quorate_core::file_consistency::StartupCheck;
 use quorate_core::start::{
     self, Answers, Configured, Decision, EtcdFlags, Files, FirstStart, Flags, InterruptedRestore,
     Owner, RunningCluster, Step, decide,

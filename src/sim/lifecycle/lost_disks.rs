@@ -19,7 +19,8 @@ impl Site {
         let Some(leader) = leader else {
             return self.history.violated("O4", "the bootstrap members do not serve".to_owned());
         };
-        let mut others: Vec<NodeId> = BOOTSTRAP_MEMBERS.into_iter().filter(|id| *id != leader).collect();
+        let mut others: Vec<NodeId> =
+            BOOTSTRAP_MEMBERS.into_iter().filter(|id| *id != leader).collect();
         others.rotate_left(usize::from(self.chance.percent(50)));
         let [first, second] = others.try_into().expect("there are three bootstrap members");
         let claim = if self.chance.percent(30) {
@@ -97,6 +98,8 @@ mod tests {
 
     #[test]
     fn some_lives_end_with_a_recorded_loss() {
-        assert!(lives(false).any(|it| BOOTSTRAP_MEMBERS.iter().any(|id| it.directory(*id).is_fenced)));
+        assert!(
+            lives(false).any(|it| BOOTSTRAP_MEMBERS.iter().any(|id| it.directory(*id).is_fenced))
+        );
     }
 }

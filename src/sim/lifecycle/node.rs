@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::applied_watermark::AppliedWatermark;
+use quorate_core::bootstrap::{
+    Bootstrap, BootstrapDecision, FIRST_TERM, Obstacle, bootstrap_members,
+};
 use quorate_core::feature_levels::Levels;
-use quorate_core::bootstrap::{FIRST_TERM, Bootstrap, BootstrapDecision, Obstacle, bootstrap_members};
 use quorate_core::handshake::{Disk, Own, Peer, StoreNumber};
 use quorate_core::replica::{
     self, Applied, AppliedSummary, Apply, Effects, Proposal, Replica, Shared,
@@ -258,7 +260,9 @@ impl Node {
     }
 
     fn follow_bootstrap(&mut self, now: Moment) -> Result<(), Ended> {
-        let Some(decision) = self.bootstrap.as_ref().map(Bootstrap::decision) else { return Ok(()) };
+        let Some(decision) = self.bootstrap.as_ref().map(Bootstrap::decision) else {
+            return Ok(());
+        };
         let lacks_one =
             matches!(&decision, BootstrapDecision::Wait(Obstacle::Silent(it)) if it.len() == 1);
         self.has_majority_since = lacks_one.then(|| self.has_majority_since.unwrap_or(now));

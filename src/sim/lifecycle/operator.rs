@@ -51,8 +51,10 @@ impl Site {
 
     fn take_step(&mut self, step: u64) {
         let host = self.chance.pick(&HOSTS);
-        let some: Vec<NodeId> =
-            BOOTSTRAP_MEMBERS.into_iter().filter(|id| *id != host && self.chance.percent(90)).collect();
+        let some: Vec<NodeId> = BOOTSTRAP_MEMBERS
+            .into_iter()
+            .filter(|id| *id != host && self.chance.percent(90))
+            .collect();
         if self.backup.is_none() || self.chance.percent(5) {
             let running = self.nodes.values().find(|node| node.state.store().is_known());
             self.backup = running.map(|node| node.snapshot()).or(self.backup.take());
@@ -223,7 +225,11 @@ impl Site {
         let backup = self.backup.take();
         for id in BOOTSTRAP_MEMBERS {
             let mut directory = Directory::default();
-            drop(backup.as_ref().map(|backup| self.restore(&mut directory, backup, &BOOTSTRAP_MEMBERS)));
+            drop(
+                backup
+                    .as_ref()
+                    .map(|backup| self.restore(&mut directory, backup, &BOOTSTRAP_MEMBERS)),
+            );
             self.stopped.insert(id, directory);
         }
         self.start_all(&BOOTSTRAP_MEMBERS);

@@ -70,7 +70,9 @@ impl Oracle {
                 let mut queues = counts(&self.data_at(revision), asked);
                 // These times are approximate.
                 if let Success::Queues { queues: reported, .. } = reported {
-                    for (queue, reported) in queues.iter_mut().zip(reported).filter(|it| it.0.ready > 0) {
+                    for (queue, reported) in
+                        queues.iter_mut().zip(reported).filter(|it| it.0.ready > 0)
+                    {
                         queue.ready_since_ms = reported.ready_since_ms;
                     }
                 }

@@ -67,7 +67,8 @@ pub(super) fn unused_room(keys: &Keys) -> u64 {
     let (mut all, mut taken) = (0, 0);
     for Item { queue, reported, .. } in items(keys) {
         let room = 688 + 2 * queue.len();
-        let parts = ["/note", "/origin"].map(|part| keys.get(&key_of(&queue, reported.number, part)));
+        let parts =
+            ["/note", "/origin"].map(|part| keys.get(&key_of(&queue, reported.number, part)));
         let sizes = parts.into_iter().flatten().map(|it| it.key.len() + it.value.len() + KEY_BYTES);
         all += room;
         taken += sizes.map(|size| size.min(room)).sum::<usize>();
@@ -160,8 +161,10 @@ pub(super) fn page(keys: &Keys, asked: &QueueItems) -> (Vec<QueueItem>, bool) {
             && item.reported.number > asked.after
             && asked.state.is_none_or(|state| state == item.reported.state)
     };
-    let reported = |item: Item| QueueItem { value: asked.values.then_some(item.value), ..item.reported };
-    let mut found: Vec<QueueItem> = items(keys).into_iter().filter(is_asked).map(reported).collect();
+    let reported =
+        |item: Item| QueueItem { value: asked.values.then_some(item.value), ..item.reported };
+    let mut found: Vec<QueueItem> =
+        items(keys).into_iter().filter(is_asked).map(reported).collect();
     let limit = usize::try_from(asked.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     let more = found.len() > limit;
     found.truncate(limit);

@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{
 };
 use quorate_sim::call_generator::CallGenerator;
 use quorate_sim::coverage::limits_in_recovery::MEETINGS;
-use quorate_sim::ledger::{SeedBatch, Ledger};
+use quorate_sim::ledger::{Ledger, SeedBatch};
 use quorate_sim::plan::{Fault, Plan, Timed, Wish};
 use quorate_sim::{bank, world};
 

@@ -98,8 +98,10 @@ impl DataDir {
         // The caller has decided before it had the lock.
         check(survey(path)?, wanted)?;
         restoring::settle(path).map_err(|error| failed("write", path, error))?;
-        let bootstrapped_at = UNIX_EPOCH.elapsed().ok().filter(|_| !wanted.joins).map(|it| it.as_secs());
-        Self::of(path, wanted, bootstrapped_at, lock).inspect(|_| super::permissions::protect_all(path))
+        let bootstrapped_at =
+            UNIX_EPOCH.elapsed().ok().filter(|_| !wanted.joins).map(|it| it.as_secs());
+        Self::of(path, wanted, bootstrapped_at, lock)
+            .inspect(|_| super::permissions::protect_all(path))
     }
 
     /// Opens one of the directories of a restore as a new data directory.

@@ -54,7 +54,8 @@ fn a_directory_remembers_its_identity_and_its_peers() {
 fn the_bootstrap_time_is_recorded_and_belongs_to_no_folder() {
     let [dir, copy, joined] = [(); 3].map(|()| TempDir::new().unwrap());
     let before = SystemTime::now() - Duration::from_secs(1);
-    let bootstrapped_at = DataDir::open(dir.path(), &wanted(1, "demo")).unwrap().bootstrapped_at().unwrap();
+    let bootstrapped_at =
+        DataDir::open(dir.path(), &wanted(1, "demo")).unwrap().bootstrapped_at().unwrap();
     assert!((before..=SystemTime::now()).contains(&bootstrapped_at));
     let text = std::fs::read_to_string(dir.path().join("identity.toml")).unwrap();
     let line = text.lines().find(|line| line.starts_with("founded")).unwrap();

@@ -207,7 +207,8 @@ impl List {
         let named = self.members.iter().find(|it| it.peer.eq_ignore_ascii_case(&own.address()));
         let member = named.or_else(|| self.members.iter().find(|it| own.leads_to(&it.peer)))?;
         if member.role == "voter" {
-            let bootstrap_member = self.late_bootstrap_member(member, listed).filter(|_| !is_announced(member));
+            let bootstrap_member =
+                self.late_bootstrap_member(member, listed).filter(|_| !is_announced(member));
             let text = format!(
                 "the member at {} has run before or was restored, but this data directory is empty, so \
                  its votes are lost: run `etcdctl member remove` and `etcdctl member add`, and start again",
@@ -227,11 +228,16 @@ impl List {
     /// For a bootstrap member that starts after the others. A leader ignores a voter
     /// with an empty log, so it needs the bootstrap members' first entry. The cluster's id shows
     /// which list that had.
-    fn late_bootstrap_member(&self, own: &MemberInfo, listed: &BTreeMap<String, Url>) -> Option<Bootstrap> {
+    fn late_bootstrap_member(
+        &self,
+        own: &MemberInfo,
+        listed: &BTreeMap<String, Url>,
+    ) -> Option<Bootstrap> {
         let bootstrap_member = |id, peer: &str| Member::voter(id, peer, peer);
         let of_flags =
             listed.values().zip(1..).map(|(url, id)| bootstrap_member(NodeId(id), &url.address()));
-        let current: Vec<_> = self.members.iter().map(|it| bootstrap_member(it.id, &it.peer)).collect();
+        let current: Vec<_> =
+            self.members.iter().map(|it| bootstrap_member(it.id, &it.peer)).collect();
         let lists =
             (1..=current.len()).map(|size| current[..size].to_vec()).chain([of_flags.collect()]);
         let first = lists

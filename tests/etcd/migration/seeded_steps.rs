@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::hosts::{
-    Binary, Host, ONLY_MEMBER, WHOLE, add, bootstrap_members, remove, restore, serve, stop, wait_for_members,
+    Binary, Host, ONLY_MEMBER, WHOLE, add, bootstrap_members, remove, restore, serve, stop,
+    wait_for_members,
 };
 
 #[derive(Clone, Copy, Debug)]

@@ -157,7 +157,8 @@ impl Maintenance {
             0 => &progress.address,
             failures => &progress.addresses[failures % progress.addresses.len()],
         };
-        let no_base = |why: String| io::Error::other(format!("no full backup from {address}: {why}"));
+        let no_base =
+            |why: String| io::Error::other(format!("no full backup from {address}: {why}"));
         let nodes = host.connect();
         let (head, from) =
             nodes.base(address, timeline.store(), TIMEOUT).and_then(head_of).map_err(no_base)?;

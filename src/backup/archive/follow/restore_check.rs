@@ -75,7 +75,8 @@ impl RestoreCheck {
         let trouble = match &found {
             Err(failed) => Some(failed.message.clone()),
             Ok(Finding { base: None, unread: None, .. }) if progress.restorable.is_some() => Some(
-                "the archive's newest moment cannot be restored: a new full backup is needed".into(),
+                "the archive's newest moment cannot be restored: a new full backup is needed"
+                    .into(),
             ),
             Ok(_) => None,
         };

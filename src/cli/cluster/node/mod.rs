@@ -8,7 +8,7 @@ use quorate_core::start::{Answers, Decision, Flags, PeerQuestion, RunningCluster
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::start::{self, Launcher};
-use quorate_node::{boot, exposure, bootstrap, join, jwt, tls};
+use quorate_node::{boot, bootstrap, exposure, join, jwt, tls};
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
 use quorate_store::ownership::act_as_owner;

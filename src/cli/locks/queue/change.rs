@@ -126,8 +126,10 @@ async fn no_dead_items(client: &Client, name: &str) -> Result<Failed, Failed> {
     let mut text = format!("the queue \"{}\" has no dead items", escape(name.as_bytes()));
     let dead = format!("{name}{DEAD}");
     if !name.ends_with(DEAD) && client.queue(&dead).counts().await?.dead > 0 {
-        text +=
-            &format!(", but its dead-letter queue has: quorate queue retry {} --all", shell_word(&dead));
+        text += &format!(
+            ", but its dead-letter queue has: quorate queue retry {} --all",
+            shell_word(&dead)
+        );
     }
     Ok(Failed::new(exit::NO, "not_found", text))
 }

@@ -80,7 +80,10 @@ fn only_a_last_batch_without_its_mark_may_be_given_up() {
                 Ok(found) if found == all => {}
                 Ok(found) => {
                     assert!(all.entries.starts_with(&found.entries), "bit {bit} of {offset}");
-                    assert!(found.entries.starts_with(&known_durable.entries), "bit {bit} of {offset}");
+                    assert!(
+                        found.entries.starts_with(&known_durable.entries),
+                        "bit {bit} of {offset}"
+                    );
                     given_up += 1;
                 }
                 Err(error) => assert!(is_named(&error), "{error}"),

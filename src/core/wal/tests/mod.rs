@@ -17,8 +17,8 @@ mod damage;
 mod failed_sync;
 mod feed;
 mod fetch;
-mod repair;
 mod model;
+mod repair;
 mod salvage;
 mod trim;
 

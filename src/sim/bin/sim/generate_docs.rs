@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use quorate_sim::invariants;
 use quorate_sim::ledger::{Hunt, Torture};
 
-use crate::ledger::{SeedBatch, Ledger, project, read};
+use crate::ledger::{Ledger, SeedBatch, project, read};
 use crate::mutant_score::Score;
 
 /// A generated part of a page: its name and its text.

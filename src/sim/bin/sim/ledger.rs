@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-pub(crate) use quorate_sim::ledger::{SeedBatch, Ledger};
+pub(crate) use quorate_sim::ledger::{Ledger, SeedBatch};
 
 /// Resolves a path relative to the repository root.
 pub(crate) fn project(path: &str) -> PathBuf {

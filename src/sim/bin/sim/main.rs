@@ -24,7 +24,6 @@ use clap::Parser;
 use quorate_sim::plan::{Plan, Theme, Wish};
 use quorate_sim::small::Small;
 
-mod seed_batch;
 mod generate_docs;
 mod ledger;
 mod mutant_score;
@@ -34,6 +33,7 @@ mod plant;
 mod record_bugs;
 mod replay;
 mod saved_plans;
+mod seed_batch;
 mod watchdog;
 
 /// Runs the whole cluster in one deterministic process, under faults.

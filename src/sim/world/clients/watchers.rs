@@ -94,7 +94,8 @@ impl Clients {
         self.prefer_quiet_keys(cluster, &mut watch, token);
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         watching.watcher.follow(Moment(now), token, watch.clone().into());
-        let followed = Followed { watch: watch.clone(), reported: None, room_at: None, begun_on: 0 };
+        let followed =
+            Followed { watch: watch.clone(), reported: None, room_at: None, begun_on: 0 };
         watching.watches.insert(token, followed);
         cluster.observer.tell(now, &Fact::Watched { client: id, token, watch: &watch });
     }

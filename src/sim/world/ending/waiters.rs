@@ -33,7 +33,8 @@ impl World {
         };
         let state = &cluster.machine(leader.id).process.as_ref()?.state;
         let due_ms = (cluster.unix_us(leader.id) - (cluster.now - began)) / 1_000;
-        if let Some(item) = items_of(state).iter().find(|it| (1..due_ms).contains(&it.reported.due_ms))
+        if let Some(item) =
+            items_of(state).iter().find(|it| (1..due_ms).contains(&it.reported.due_ms))
         {
             return Some(format!("{:?} is still delayed", item.reported));
         }

@@ -40,7 +40,8 @@ pub(crate) fn state_of(wait: &Wait, state: &StateMachine) -> WaitState {
     match wait {
         Wait::Item { queue } => {
             let mut items = items_of(state).into_iter();
-            let has_ready = items.any(|it| it.queue == *queue && it.reported.state == ItemState::Ready);
+            let has_ready =
+                items.any(|it| it.queue == *queue && it.reported.state == ItemState::Ready);
             if has_ready { WaitState::Ready } else { WaitState::Waiting }
         }
         Wait::Turn { fence, .. } if state.revision() < *fence => WaitState::Waiting,

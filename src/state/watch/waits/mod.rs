@@ -96,7 +96,8 @@ impl Waits {
                 let place = turns::place_of(place, *fence)?;
                 let (first, may_change_unseen) =
                     self.turns.begin(name, place, &wait.folder(), *slots, state)?;
-                self.periodic.extend(may_change_unseen.then_some(Check::WaitQueue(place.wait_queue)));
+                self.periodic
+                    .extend(may_change_unseen.then_some(Check::WaitQueue(place.wait_queue)));
                 Ok(first)
             }
         }

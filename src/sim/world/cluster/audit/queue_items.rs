@@ -138,7 +138,9 @@ impl QueueStep<'_> {
         let (number, fence) = match *action {
             QueueAction::Put { ref value, delay_ms } => {
                 let is_free = !all.iter().any(|it| has_number(it, reported.number));
-                require(is_free, "I59", || format!("puts {reported:?} in the place of another item"))?;
+                require(is_free, "I59", || {
+                    format!("puts {reported:?} in the place of another item")
+                })?;
                 let is_late = delay_ms == 0 || reported.due_ms >= unix_ms + delay_ms;
                 require(is_late, "I60", || format!("shortens the delay of {reported:?}"))?;
                 all.push(Item::new(queue, value, reported));
@@ -158,7 +160,8 @@ impl QueueStep<'_> {
                 (number, None)
             }
         };
-        let is_it = |it: &Item| has_number(it, number) && fence.is_none_or(|f| f == it.reported.fence);
+        let is_it =
+            |it: &Item| has_number(it, number) && fence.is_none_or(|f| f == it.reported.fence);
         let Some(mut item) = all.extract_if(.., |it| is_it(it)).next() else {
             return Err(("I58", format!("executes {action:?} without that item or claim")));
         };
@@ -178,7 +181,9 @@ fn compare(expected: &[Item], found: &[Item], due_ms: u64) -> Checked {
         };
         let must_wait = reported.state == ItemState::Delayed && reported.due_ms > due_ms;
         let is_early = must_wait && copy.reported.due_ms != reported.due_ms;
-        require(!is_early, "I60", || format!("changes the time of {reported:?} to {:?}", copy.reported))?;
+        require(!is_early, "I60", || {
+            format!("changes the time of {reported:?} to {:?}", copy.reported)
+        })?;
     }
     require(found.len() == expected.len(), "I58", || "keeps an item that should be gone".to_owned())
 }
