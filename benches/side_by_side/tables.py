@@ -117,7 +117,19 @@ def equal_work(results: Results) -> str:
         "written_kib_per_put": "written to disk for a put, KiB",
         "memory_mib": "memory, MiB",
     }
-    return costs(results, "equal-work", "puts a second", figures)
+    parts = [costs(results, "equal-work", "puts a second", figures)]
+    for load in loads_of(results, "equal-work"):
+        theirs, ours = (
+            middle(results.only("equal-work", it, operation=load)) for it in (ETCD, INSTALL)
+        )
+        if abs(ours - theirs) > theirs / 10:
+            text = (
+                f"At {load}, the work was not equal, because the machine did not keep the pace. "
+                f"etcd took {rounded(theirs)} puts a second, and Quorate {rounded(ours)}. "
+                "A higher rate lowers the cost of each put."
+            )
+            parts.append(paragraph(text))
+    return "\n\n".join(parts)
 
 
 def large_store(results: Results) -> str:
