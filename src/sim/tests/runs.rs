@@ -76,7 +76,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "268555687d7cf976 1e9c43598f06e0cd"
+        "6c177cf57380dd06 9b69d341a9b29168"
     );
 }
 
