@@ -53,10 +53,10 @@ def test_the_summary_counts_each_size_and_lists_every_loss_the_worst_first() -> 
         "| **all** | 2 / 1 / 1 | 0 / 0 / 1 |  |",
     ]
     assert summary.losses(results).splitlines()[2:] == [
-        "| `lock.free.grpc` | 100; 1,000 | 0.40; **3.0** |  |  |",
-        "| `list.all.js` | 1 | 1.0 | **1.2** |  |",
+        "| `lock.free` by `grpc` | 100; 1,000 | 0.40; **3.0** |  |  |",
+        "| `list.all` by `js` | 1 | 1.0 | **1.2** |  |",
     ]
-    assert summary.growth(results) == "These rows exceed it: `lock.free.grpc` (6.2 times)."
+    assert summary.growth(results) == "These rows exceed it: `lock.free` by `grpc` (6.2 times)."
 
 
 def test_saved_comparisons_are_read_back(tmp_path: Path) -> None:

@@ -39,6 +39,12 @@ def grouped(results: Results, name: Callable[[Comparison], str]) -> dict[str, li
     return groups
 
 
+def title(row: str) -> str:
+    """Names a row on the page, where its whole name would look like that of a source file."""
+    feature, _, interface = row.rpartition(".")
+    return f"`{feature}` by `{interface}`"
+
+
 def line(it: Comparison) -> str:
     """Shows all figures of a comparison."""
     ours, theirs = vars(it.ours), vars(it.theirs)
@@ -67,7 +73,7 @@ def losses(results: Results) -> str:
     """Lists the rows with a ratio above 1 at either size, the worst first."""
     lost = []
     for row, group in grouped(results, lambda it: it.row).items():
-        cells = [f"`{row}`", "; ".join(f"{it.size:,}" for it in group)]
+        cells = [title(row), "; ".join(f"{it.size:,}" for it in group)]
         for figure in FIGURES:
             found = (ratios(it)[figure] for it in group if figure in ratios(it))
             cells.append("; ".join(f"**{rounded(it)}**" if it > 1 else rounded(it) for it in found))
@@ -84,7 +90,7 @@ def growth(results: Results) -> str:
     for row, group in grouped(results, lambda it: it.row).items():
         small, large = (it.ours.nodes + it.ours.client for it in (group[0], group[-1]))
         if large > 2 * small:
-            grown.append(f"`{row}` ({rounded(large / small)} times)")
+            grown.append(f"{title(row)} ({rounded(large / small)} times)")
     if not grown:
         return "No row exceeds it." if results.comparisons else NOT_MEASURED
     return paragraph(f"These rows exceed it: {', '.join(grown)}.")
