@@ -114,8 +114,24 @@ pub(crate) fn result(outcome: Outcome) -> Result<Success, Error> {
         Outcome::Done(success) => Ok(success),
         Outcome::NotExecuted(failure) => Err(failure.into()),
         Outcome::Unreachable { reason } => Err(Error::Unreachable { reason }),
-        Outcome::Unknown { session, id, reason } => Err(Error::Unknown { session, id, reason }),
+        Outcome::Unknown { session, id, reason } => {
+            Err(Error::Unknown { session, id, reason: without_all_clear(&reason) })
+        }
     }
+}
+
+/// Removes a refusal's words that nothing happened. They hold only for the last attempt, and would
+/// mislead after an earlier one that may have been executed.
+#[must_use]
+pub fn without_all_clear(reason: &str) -> String {
+    let words = [
+        ": nothing was done, retry after a pause",
+        "nothing was done, ",
+        ": nothing was done",
+        ". Nothing was done",
+        "nothing was changed: ",
+    ];
+    words.iter().fold(reason.to_owned(), |text, words| text.replace(words, ""))
 }
 
 /// The error for a call of a client whose runtime has shut down. No retry can succeed.

@@ -234,6 +234,8 @@ pub use deliver_outcomes::{Outcomes, Tagged};
 pub use driver::Connection;
 pub use election::{Election, Leaders};
 pub use error::Error;
+#[doc(hidden)]
+pub use error::without_all_clear;
 pub use json::JsonError;
 pub use lease::{LEASE_TTL, Lease, Lost, expired};
 pub use list_watch::Present;

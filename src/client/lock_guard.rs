@@ -159,7 +159,8 @@ impl Held {
     ///
     /// # Errors
     /// [`Lost`] if the work was cancelled, blocked its thread until the lease had run out, or the
-    /// release shows that the lock had been taken away.
+    /// release shows that the lock had been taken away. A write that the work had already sent may
+    /// have been executed.
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Lost> {
         let done = self.lease.during(work(&self)).await?;
         timeout(RELEASE_WAIT, self.finish()).await.unwrap_or(Ok(()))?;

@@ -221,6 +221,14 @@ async fn a_refusals_hint_is_followed() {
     assert_eq!((follower.writes(), leader.writes()), (vec![2], vec![2]));
 }
 
+#[test]
+fn an_unknown_outcome_never_says_that_nothing_was_done() {
+    let reason = "node 2 knows no leader: nothing was done, retry after a pause".to_owned();
+    let outcome = quorate_protocol::client::Outcome::Unknown { session: 1, id: 2, reason };
+    let text = crate::error::result(outcome).expect_err("unknown").to_string();
+    assert!(text.ends_with("): node 2 knows no leader"), "{text}");
+}
+
 #[tokio::test]
 async fn a_write_without_an_answer_is_unknown_and_a_read_is_not() {
     let node = Node::start(|_| Reaction::Ignore).await;

@@ -10,6 +10,8 @@
 /** @typedef {"spend" | "spend otherwise" | "transaction" | "lock"} Form */
 
 const OUT_OF_SPACE = "out of space: ";
+/** A refusal's words that hold only for the last attempt. An earlier one may have been executed. */
+const ALL_CLEAR = /[:.] [Nn]othing was done(, retry [^;]*)?/g;
 const TEMPORARY_CODES = [
   "no_leader",
   "not_leader",
@@ -77,7 +79,7 @@ export class Unknown extends QuorateError {
    * @param {string} reason
    */
   constructor(session, id, reason) {
-    super(`outcome unknown (session ${session}, id ${id}): ${reason}`);
+    super(`outcome unknown (session ${session}, id ${id}): ${reason.replace(ALL_CLEAR, "")}`);
     this.session = session;
     this.id = id;
     /** @type {Form | undefined} How `resolve` reads the answer to a transaction. */
@@ -85,7 +87,10 @@ export class Unknown extends QuorateError {
   }
 }
 
-/** A lease or a lock is no longer held: it was not renewed in time, or it was revoked. */
+/**
+ * A lease or a lock is no longer held: it was not renewed in time, or it was revoked. A write that
+ * was sent before the loss may have been executed.
+ */
 export class Lost extends QuorateError {}
 
 /** A mistake on this machine, such as a missing file. Trying another node would not help. */

@@ -145,3 +145,8 @@ test("a number that is too large is not reported as too small", async (t) => {
   await assert.rejects(db.put("a", "", { ttl: 1e18 }), /below 2\^53/);
   await assert.rejects(collect(db.scan({ prefix: "", limit: 1e18 })), /below 2\^53/);
 });
+
+test("an unknown outcome never says that nothing was done", () => {
+  const refusal = "node 2 knows no leader: nothing was done, retry after a pause";
+  assert.match(new Unknown(1, 2, refusal).message, /\): node 2 knows no leader$/);
+});

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 CLOSED = "this client was closed"
 OUT_OF_SPACE = "out of space: "
+ALL_CLEAR = re.compile(r"[:.] [Nn]othing was done(, retry [^;]*)?")
+"""A refusal's words that hold only for the last attempt. An earlier one may have been executed."""
 
 RETRIED = frozenset(
     {"not_leader", "no_leader", "overloaded", "timeout", "session_expired", "unreachable"}
@@ -67,7 +70,7 @@ class Unknown(QuorateError):  # noqa: N818
     """A write was executed once or not at all. `Client.resolve` finds out which."""
 
     def __init__(self, session: int, id: int, reason: str) -> None:  # noqa: A002
-        super().__init__(f"outcome unknown (session {session}, id {id}): {reason}")
+        super().__init__(f"outcome unknown (session {session}, id {id}): {ALL_CLEAR.sub('', reason)}")
         self.session = session
         self.id = id
         self.operation: str | None = None
@@ -77,7 +80,10 @@ class Unknown(QuorateError):  # noqa: N818
 
 
 class Lost(QuorateError):  # noqa: N818
-    """A lease or a lock is no longer held: it was not renewed in time, or it was revoked."""
+    """A lease or a lock is no longer held: it was not renewed in time, or it was revoked.
+
+    A write that was sent before the loss may have been executed.
+    """
 
 
 def outcome(code: str, message: str = "") -> str:

@@ -136,6 +136,11 @@ def test_a_client_of_another_event_loop_says_so(endpoints):
     asyncio.run(db.close())
 
 
+def test_an_unknown_outcome_never_says_that_nothing_was_done():
+    refusal = "node 2 knows no leader: nothing was done, retry after a pause"
+    assert str(quorate.Unknown(1, 2, refusal)).endswith("): node 2 knows no leader")
+
+
 @pytest.mark.parametrize(
     "original",
     [

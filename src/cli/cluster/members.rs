@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use quorate_client::{Addresses, Client, Error, Failure, Leader, Replacement, Safety};
+use quorate_client::{
+    Addresses, Client, Error, Failure, Leader, Replacement, Safety, without_all_clear,
+};
 use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
 use quorate_protocol::types::{ChangeRefusal, NodeId};
@@ -25,7 +27,7 @@ use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::http::{HttpNodes, percent};
 use crate::cli::shared::connect::rival_sources::require_chosen;
 use crate::cli::shared::connect::short_lived;
-use crate::cli::shared::output::{Failed, exit, print_line, without_all_clear};
+use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::start_hint::join_command;
 use crate::cli::shared::stderr::say;
 use crate::cli::shared::table::Table;

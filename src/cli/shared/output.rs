@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use quorate_client::without_all_clear;
 use quorate_net::secrets::redact;
 use quorate_protocol::wire::client::{ErrorCode, KeyValue, Leader, Success};
 use quorate_tools::text::{escape, escaped, printable};
@@ -254,7 +255,6 @@ impl From<quorate_client::Error> for Failed {
                     0 => "read the key before you write again".to_owned(),
                     _ => format!("run `quorate session resolve {session}:{id}` to find out"),
                 };
-                let reason = without_all_clear(&reason);
                 let message = format!(
                     "outcome unknown: {reason}. The write may or may not have happened: {ask}"
                 );
@@ -262,14 +262,6 @@ impl From<quorate_client::Error> for Failed {
             }
         }
     }
-}
-
-/// Removes a refusal's words that nothing happened. They hold only for the last attempt, and would
-/// mislead after an earlier one that may have been executed.
-pub(crate) fn without_all_clear(reason: &str) -> String {
-    let words =
-        ["nothing was done, ", ": nothing was done", ". Nothing was done", "nothing was changed: "];
-    words.iter().fold(reason.to_owned(), |text, words| text.replace(words, ""))
 }
 
 /// Writes a warning to stderr, as a line of JSON if requested.
