@@ -56,7 +56,7 @@ async function work(db: Client, send: (mail: string) => Promise<void>, signal: A
   const mails = db.queue("mails", { maxAttempts: 5, dead: "mails-failed" });
   await mails.work(async (mail) => {
     await send(mail.text); // this may happen twice
-    return new Txn().increment("mails-sent"); // this happens once
+    return new Txn().increment("sent"); // this happens once
   }, { signal });
 }
 // end: worker
