@@ -70,7 +70,8 @@ class Unknown(QuorateError):  # noqa: N818
     """A write was executed once or not at all. `Client.resolve` finds out which."""
 
     def __init__(self, session: int, id: int, reason: str) -> None:  # noqa: A002
-        super().__init__(f"outcome unknown (session {session}, id {id}): {ALL_CLEAR.sub('', reason)}")
+        reason = ALL_CLEAR.sub("", reason)
+        super().__init__(f"outcome unknown (session {session}, id {id}): {reason}")
         self.session = session
         self.id = id
         self.operation: str | None = None
