@@ -17,6 +17,8 @@ use crate::config::Config;
 
 /// The file beside the configuration whose token commands use, unless they are given another.
 pub(crate) const ADMIN_TOKEN: &str = "admin.token";
+/// The token that backups prefer, beside the configuration.
+pub(crate) const BACKUP_TOKEN: &str = "backup.token";
 
 static SECURITY: OnceLock<Security> = OnceLock::new();
 /// An address was given as `https://` or `wss://`.
@@ -149,7 +151,7 @@ pub(crate) fn prepare_token_beside(common: &Common, command: &Command) -> Result
         command,
         Command::Backup { command: BackupCommand::Save { .. } | BackupCommand::Follow(_) }
     );
-    let names = is_backup.then_some("backup.token").into_iter().chain([ADMIN_TOKEN]);
+    let names = is_backup.then_some(BACKUP_TOKEN).into_iter().chain([ADMIN_TOKEN]);
     let mut files = names.map(|name| common.config_file().with_file_name(name));
     let Some(file) = files.find(|file| file.exists()) else { return Ok(()) };
     let is_for_its_nodes = |config: Config| common.endpoints.iter().all(|it| lists(&config, it));

@@ -130,5 +130,11 @@ follow "Restore a backup file"
 [ "$(quorate get greeting)" = rescued ]
 [ "$(quorate --token-file app.token get app/count)" = "$count" ]
 
+# Nodes that have all lost their disks form an empty cluster, and doctor gives it no all-clear.
+for host in db1 db2 db5; do lose_disk $host; done
+for host in db1 db2 db5; do ssh $host systemctl start quorate; done
+voters_up 3
+prints "may have started on empty disks" quorate doctor
+
 diff <(ls "$SCRATCH/sections") <(ls "$SCRATCH/followed")
 echo "$count writes were checked in $SECONDS s"

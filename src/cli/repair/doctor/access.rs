@@ -23,6 +23,12 @@ const OLD_FIRST_TOKEN: &str = "admin.token.sha256 is of an earlier admin token, 
 const DEAD_JOIN_TOKEN: &str = "the cluster refuses join.token, so no empty node can join. Revoke \
     any token named join, and run: rm join.token && quorate token create join --role monitor \
     --out join.token && quorate config push";
+const DEAD_BACKUP_TOKEN: &str = "the cluster refuses backup.token, so backups fail. If you have not \
+    revoked it, the nodes may have started on empty disks: check your keys \
+    (docs/backups/restore.md). Otherwise replace the file (docs/operate/tokens.md)";
+/// The tokens beside the configuration that are used while nobody watches, each with its warning.
+const UNATTENDED_TOKENS: [(&str, &str); 2] =
+    [(JOIN_TOKEN, DEAD_JOIN_TOKEN), (tls_and_token::BACKUP_TOKEN, DEAD_BACKUP_TOKEN)];
 
 pub(super) async fn warnings(common: &Common, survey: &NodeSurvey) -> Vec<String> {
     let config = found_config(common);
@@ -45,7 +51,9 @@ pub(super) async fn warnings(common: &Common, survey: &NodeSurvey) -> Vec<String
     if let Some(config) = config {
         let is_outdated = outdated_first_token(&config, common.config_file()).is_some();
         warnings.extend(is_outdated.then(|| OLD_FIRST_TOKEN.to_owned()));
-        warnings.extend(join_token_fault(common, survey).await);
+        for (file, if_refused) in UNATTENDED_TOKENS {
+            warnings.extend(token_fault(common, survey, file, if_refused).await);
+        }
     }
     warnings
 }
@@ -59,15 +67,20 @@ fn open_at(nodes: &[&Status], harm: &str) -> Option<String> {
     (!names.is_empty()).then(|| format!("the cluster is open at {}: {harm}", names.join(", ")))
 }
 
-/// Why `join.token` does not work, or is not known to.
-async fn join_token_fault(common: &Common, survey: &NodeSurvey) -> Option<String> {
-    let token = token_file::read(&common.config_file().with_file_name(JOIN_TOKEN)).ok()?;
+/// Why the token in this file beside the configuration does not work, or is not known to.
+async fn token_fault(
+    common: &Common,
+    survey: &NodeSurvey,
+    file: &str,
+    if_refused: &str,
+) -> Option<String> {
+    let token = token_file::read(&common.config_file().with_file_name(file)).ok()?;
     let (address, _) = answered(survey).find(|(_, status)| !status.lacks_store())?;
     let why = ask(common, address, Some(token)).await.err()?.to_string();
     Some(if Symptom::all_in(&why).contains(&Symptom::Refused(ErrorCode::Unauthenticated)) {
-        DEAD_JOIN_TOKEN.to_owned()
+        if_refused.to_owned()
     } else {
-        format!("{JOIN_TOKEN} could not be checked: {why}")
+        format!("{file} could not be checked: {why}")
     })
 }
 

@@ -86,7 +86,8 @@ pub(super) fn rebuild(survey: &NodeSurvey, source: Source, advice: &[Advice]) ->
         Source::Directory(id) => format!(
             "{}stop all nodes, and run quorate recover --from DIRECTORY --out FILE with the \
              directory of n{id}, which has the newest log. Then move all data directories aside, \
-             and run quorate restore FILE",
+             and run quorate restore FILE. If a backup or an archive has a higher revision than \
+             FILE, restore that instead",
             save_first(advice)
         ),
     };

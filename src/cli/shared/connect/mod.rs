@@ -306,7 +306,8 @@ fn read_value(file: &Path) -> Result<Bytes, Failed> {
 pub(crate) fn refused(error: &ureq::Error) -> Option<Failed> {
     let text = match error {
         ureq::Error::StatusCode(401) => {
-            "the cluster asks for a token: pass --token-file FILE or set QUORATE_TOKEN_FILE"
+            "the cluster asks for a token, and got none that it knows: pass --token-file FILE or \
+             set QUORATE_TOKEN_FILE"
         }
         ureq::Error::StatusCode(403) => {
             "refused with HTTP 403 and no reason: is a proxy in the way?"
