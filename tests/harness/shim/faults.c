@@ -135,12 +135,20 @@ static int take(_Atomic int64_t *left) {
     return 0;
 }
 
-/* Like `take`, but spares a replaced checkpoint while a single fault is pending. sled syncs that file
- * when it closes it, and a failure then does no harm. */
-static int take_for(int fd, _Atomic int64_t *left) {
+/* Whether a failure on this file does no harm: a replaced checkpoint, which sled syncs when it closes
+ * it, or one of the records that a node keeps only for diagnosis. */
+static int is_expendable(int fd) {
+    static const char *const names[] = {"/state/db (deleted)", "/events", "/last-heard"};
     char path[4096];
-    if (*left == 1 && path_of(fd, path) > 0 && strstr(path, "/state/db (deleted)")) return 0;
-    return take(left);
+    if (path_of(fd, path) <= (ssize_t)root_length) return 0;
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strstr(path + root_length, names[i])) return 1;
+    return 0;
+}
+
+/* Like `take`, but a single fault waits for a file that matters. */
+static int take_for(int fd, _Atomic int64_t *left) {
+    return !(*left == 1 && is_expendable(fd)) && take(left);
 }
 
 static void wait_while_held(int fd, int64_t hold) {
