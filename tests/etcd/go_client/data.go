@@ -21,10 +21,13 @@ func keys(client *clientv3.Client) {
 	equal(must(client.Delete(ctx, "kv/", clientv3.WithPrefix())).Deleted, 2)
 	equal(read(client, "kv/", clientv3.WithPrefix()), nil)
 	must(client.Compact(ctx, first+1))
-	_, err := client.Get(ctx, "kv/a", clientv3.WithRev(first))
-	equal(err, rpctypes.ErrCompacted)
-	tooOld := <-client.Watch(ctx, "kv/a", clientv3.WithRev(first))
-	equal(tooOld.Err(), rpctypes.ErrCompacted)
+	// A watch does not wait for the compaction, so a read at the same member comes first.
+	atEveryMember(func(client *clientv3.Client) {
+		_, err := client.Get(ctx, "kv/a", clientv3.WithRev(first))
+		equal(err, rpctypes.ErrCompacted)
+		tooOld := <-client.Watch(ctx, "kv/a", clientv3.WithRev(first))
+		equal(tooOld.Err(), rpctypes.ErrCompacted)
+	})
 }
 
 func transactions(client *clientv3.Client) {
