@@ -39,6 +39,10 @@ impl<K> Connection<K> {
         if let Some(result) = self.immediate_answer(host, id, op) {
             return self.answer(host, id, result);
         }
+        // That check may have ended the connection, and dropped earlier writes that were waiting.
+        if self.ending.is_closing() {
+            return;
+        }
         let write = WriteOp::from_op(op);
         let bytes = host.listed_bytes(&request, write.as_ref());
         if self.waiting.holds_up(id, op, write.is_some()) || !fits(host, bytes) {
