@@ -87,7 +87,9 @@ impl Cluster {
         let machine = self.machine(id);
         machine.paused_until.max(machine.directory_lost_until) <= self.now
             && machine.process.as_ref().is_some_and(|it| {
-                (it.status.term, it.status.leader) == (leader.term, Some(leader.id))
+                // `it.status` is as of the last drain, for which a slow node may wait long.
+                let current = it.replica.node().status();
+                (current.term, current.leader) == (leader.term, Some(leader.id))
                     && it.shared.require_trust().is_ok()
                     && !(it.is_secluded || it.is_leaving || it.status.lacks_state)
             })
