@@ -6,10 +6,12 @@
 use std::time::Duration;
 
 use quorate_core::corruption_check::{Copies, QuarantineState, Stage};
+use quorate_core::replica::{Input, Operation};
 use quorate_protocol::types::{Entry, NodeId, Payload};
 
 use super::Cluster;
 use super::machine::Machine;
+use super::process::Reply;
 use super::storage::REPORT_US;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
@@ -104,9 +106,21 @@ impl Cluster {
             (Stage::Repeated, Stage::Repeated) if may_heal => {
                 comparison.acknowledge(Stage::Repeated);
                 self.observer.sometimes(Sometimes::WrongStateRepeated);
+                self.depose_wrong_leader();
             }
             (Stage::Healing, Stage::Healed) => self.observer.sometimes(Sometimes::WrongStateHealed),
             _ => {}
+        }
+    }
+
+    /// Does what the manual advises for a node that is wrong again. Its state may have come from a
+    /// wrong leader that too few witnesses can outvote, and so would its next one.
+    fn depose_wrong_leader(&mut self) {
+        let Some(leader) = self.leader().filter(|id| self.machine(*id).is_wrong()) else { return };
+        let is_right = |id: &NodeId| self.machine(*id).is_up() && !self.machine(*id).is_wrong();
+        let to = self.machine(leader).status().and_then(|it| it.membership.voters().find(is_right));
+        if to.is_some() {
+            self.step(leader, Input::Operate(Operation::TransferLeadership { to }, Reply::Nobody));
         }
     }
 
