@@ -171,8 +171,11 @@ impl Site {
     /// Stops the nodes of all stores but one.
     fn keep_one_running(&mut self) -> Result<(), String> {
         let with_data = self.nodes.values().filter(|it| it.shared.status().last_index > Index(1));
+        // The nodes of an unfinished second bootstrap may have adopted the first store's number.
+        let has_other_log =
+            with_data.clone().any(|it| it.shared.store_number().is_missing_in_log());
         let stores: Vec<StoreId> = with_data.map(Node::store).collect();
-        if stores.iter().all(|it| it.is_known() && Some(it) == stores.first()) {
+        if !has_other_log && stores.iter().all(|it| it.is_known() && Some(it) == stores.first()) {
             return Err("one store is called two clusters".to_owned());
         }
         let kept = self.chance.pick(&stores);

@@ -119,6 +119,13 @@ fn a_leader_without_a_number_gives_no_node_a_store() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// Two emptied nodes have begun a second bootstrap, and then adopted the number of the first store.
+#[test]
+fn nodes_that_only_adopted_a_stores_number_may_be_called_another_cluster() {
+    let broken = lifecycle::run_by_advice(22_500_026_400, &mut Coverage::default());
+    assert!(broken.is_empty(), "{broken:?}");
+}
+
 #[test]
 fn the_claim_holds_in_runs_that_skip_revisions() {
     let mut coverage = Coverage::default();
