@@ -48,14 +48,13 @@ instead() {
     sed -i "s|$3|$4|" "$SCRATCH/blocks/$1.$2"
 }
 
-voters_up() { eventually prints "3 of 3 voters up" quorate status; }
 has_key() { eventually prints "$3" quorate --endpoints "$1:7101" get --consistency stale "$2"; }
 is_archived() { eventually prints "\"$1\"" ssh db1 quorate export --from /mnt/backups/prod; }
 lead_from() { eventually quorate leader transfer --to "$1"; }
 
 deploy() {
     follow deploying
-    voters_up
+    voters_up 3
     ssh db1 mount -t tmpfs archive /mnt
     echo 'QUORATE_ARCHIVE_ARGS="--within 500ms"' | ssh db1 'cat >>/etc/default/quorate'
     follow start-the-archiver-as-a-service 1 2
@@ -102,9 +101,9 @@ lose_the_admin_token() {
 rotate_the_ca_and_upgrade() {
     follow tls 3 4 1 2 5
     [ "$(grep -c BEGIN certs/ca.pem)" = 1 ]
-    voters_up
+    voters_up 3
     follow upgrading 1 2 3
-    voters_up
+    voters_up 3
     follow upgrading 4 5
     quorate put rotated yes
     is_archived rotated
@@ -119,9 +118,9 @@ lose_the_majority_for_a_while() {
     follow a-node-does-not-start 2 3
     follow a-lost-majority 2
     ssh db3 systemctl start quorate
-    voters_up
+    voters_up 3
     follow a-node-hangs
-    voters_up
+    voters_up 3
 }
 
 start_on_an_old_copy() {
@@ -134,7 +133,7 @@ start_on_an_old_copy() {
     shows "went back" a-log-that-went-back 1
     follow a-log-that-went-back 2
     ssh db3 'rm -r /var/lib/quorate && mv /srv/newer /var/lib/quorate && systemctl start quorate'
-    voters_up
+    voters_up 3
 }
 
 restore_one_node_alone() {
@@ -147,7 +146,7 @@ restore_one_node_alone() {
     # The node's machine has no token of its own.
     ssh db3 quorate recover --from /var/lib/quorate --out other.backup
     follow two-clusters 3 4
-    voters_up
+    voters_up 3
 }
 
 lose_one_directory() {
@@ -155,7 +154,7 @@ lose_one_directory() {
     shows "n2 cannot use its data directory" a-lost-data-directory 1
     eventually quorate status
     follow replace-a-member
-    voters_up
+    voters_up 3
 }
 
 # The services of two nodes start them again, empty. Only node 3 has the last write, and only in its memory.

@@ -46,6 +46,9 @@ prints() {
     [[ $output == *"$1"* ]] || { echo "${*:2}: expected \"$1\" in: $output"; return 1; }
 }
 
+# voters_up N: waits for N voters and their leader. Without a leader, status counts the voters but omits "may lose".
+voters_up() { eventually prints "$1 of $1 voters up, may lose" quorate status; }
+
 # machine N: boots dbN at 10.0.0.N.
 machine() {
     unshare -nmu bash -ec 'own_files $0; echo $$ >"$SCRATCH/$0/pid"; exec sleep infinity' "db$1" &
