@@ -28,9 +28,11 @@ gets_nothing() {
         done
     done
     printf '\0\0\0\0\0' >"$SCRATCH/empty"
+    # A node may refuse a call before its body arrives (RFC 9113 §8.1). curl 7.88 then drops the answer, and fails.
+    local retries=(--retry 20 --retry-all-errors --retry-delay 1)
     for call in Cluster/MemberList Maintenance/Status Maintenance/Snapshot Lease/LeaseLeases Watch/Watch; do
-        ask /etcdserverpb.$call $http2 -i -H 'content-type: application/grpc' --data-binary "@$SCRATCH/empty" |
-            grep -aE 'grpc-status: (3|7|14|16)' >/dev/null
+        ask /etcdserverpb.$call $http2 "${retries[@]}" -i -H 'content-type: application/grpc' \
+            --data-binary "@$SCRATCH/empty" | grep -aE 'grpc-status: (3|7|14|16)' >/dev/null
     done
 }
 
