@@ -11,6 +11,19 @@ wipe() { ssh "db$1" rm -rf /var/lib/quorate; }
 stranger() { (cd / && quorate --timeout-ms 2000 --endpoints db1:7101 "${trust[@]}" "$@"); }
 ask() { curl -sS --max-time 20 "${curl_trust[@]}" "${@:2}" "$scheme://db1:7101$1"; }
 
+# refuses_grpc CALL: the first answer that curl shows is a refusal.
+refuses_grpc() {
+    local code
+    for _ in {1..50}; do
+        code=0
+        ask "/etcdserverpb.$1" $http2 -i -H 'content-type: application/grpc' --data-binary "@$SCRATCH/empty" \
+            >"$SCRATCH/grpc.log" || code=$?
+        # A node may answer before the body arrives (RFC 9113 §8.1). curl 7.88 then shows nothing, with these codes.
+        [[ $code =~ ^(52|92)$ && ! -s $SCRATCH/grpc.log ]] || break
+    done
+    [ $code = 0 ] && grep -aqE 'grpc-status: (3|7|14|16)' "$SCRATCH/grpc.log"
+}
+
 # gets_nothing TEXT: every way in is refused, and the commands' refusal has this text.
 gets_nothing() {
     eventually ask /healthz -f
@@ -28,11 +41,8 @@ gets_nothing() {
         done
     done
     printf '\0\0\0\0\0' >"$SCRATCH/empty"
-    # A node may refuse a call before its body arrives (RFC 9113 §8.1). curl 7.88 then drops the answer, and fails.
-    local retries=(--retry 20 --retry-all-errors --retry-delay 1)
     for call in Cluster/MemberList Maintenance/Status Maintenance/Snapshot Lease/LeaseLeases Watch/Watch; do
-        ask /etcdserverpb.$call $http2 "${retries[@]}" -i -H 'content-type: application/grpc' \
-            --data-binary "@$SCRATCH/empty" | grep -aE 'grpc-status: (3|7|14|16)' >/dev/null
+        refuses_grpc $call
     done
 }
 
