@@ -13,18 +13,6 @@ use super::client::{Client, WriteId};
 use crate::messages::reply::Outcome;
 
 impl Client {
-    /// The answer to a write that cannot be executed because of `refusal`. If the write is a retry,
-    /// and is refused only for lack of space or because a member's level is too low, the answer is
-    /// the reply to its first attempt.
-    pub async fn first_reply(&self, op: WriteOp, id: WriteId, refusal: Failure) -> OpResult {
-        if let Some(session) = id.session
-            && is_lack_of_space_or_level(&refusal)
-        {
-            self.apply_earlier_attempts(session).await?;
-        }
-        self.refused(op, id, refusal).result
-    }
-
     /// Whether this node may refuse a write for lack of space, or because a member's level is too
     /// low.
     pub(super) fn may_lack_space_or_level(&self) -> bool {
@@ -33,7 +21,9 @@ impl Client {
             || !gateway.node_status.shared.allows_everything()
     }
 
-    /// Like [`Self::first_reply`], from what this node has applied.
+    /// The answer to a write that cannot be executed because of `refusal`. If the write is a retry,
+    /// and is refused only for lack of space or because a member's level is too low, the answer is
+    /// the reply to its first attempt, if this node has applied that.
     pub(super) fn refused(&self, op: WriteOp, id: WriteId, refusal: Failure) -> Outcome {
         let kept = is_lack_of_space_or_level(&refusal).then(|| self.kept(op, id)).flatten();
         kept.unwrap_or_else(|| Outcome::failed(refusal))

@@ -43,8 +43,8 @@ pub fn judge_level(own: NodeId, peer: NodeId, header: Option<&[u8]>) -> Result<u
     level.filter(|level| *level >= FLOOR).ok_or_else(|| Refused {
         why: RefusedWhy::Version,
         reason: format!(
-            "node {peer} runs a version before 0.8.0, which node {own} cannot work with: upgrade \
-             node {peer} to 0.8.0 first, or stop all nodes and start them all with the version of \
+            "node {peer} runs a version before 0.9.0, which node {own} cannot work with: upgrade \
+             node {peer} to 0.9.0 first, or stop all nodes and start them all with the version of \
              node {own}"
         ),
     })
@@ -119,7 +119,7 @@ mod tests {
         let judge = |header: Option<&str>| {
             judge_level(NodeId(1), NodeId(2), header.map(str::as_bytes)).map_err(|it| it.why)
         };
-        assert_eq!([None, Some("x"), Some("4")].map(judge), [Err(RefusedWhy::Version); 3]);
-        assert_eq!([Some("5"), Some("6"), Some("7")].map(judge), [Ok(5), Ok(6), Ok(7)]);
+        assert_eq!([None, Some("x"), Some("5")].map(judge), [Err(RefusedWhy::Version); 3]);
+        assert_eq!([Some("6"), Some("7"), Some("8")].map(judge), [Ok(6), Ok(7), Ok(8)]);
     }
 }

@@ -9,7 +9,7 @@ use actix::Recipient;
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::bootstrap::Answer;
-use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH, SHORT_HEADER};
+use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, PICTURE_PATH, RAFT_PATH, decode_messages};
 use quorate_protocol::types::StoreId;
 use quorate_raft::{self as raft, Random};
@@ -180,9 +180,6 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     let store = dial.node_status.shared.store_number().number();
     dial.announced_store = Some(store);
     request.headers_mut().insert(STORE_HEADER, store.0.into());
-    if has_answers {
-        request.headers_mut().insert(SHORT_HEADER, 1.into());
-    }
     if dial.is_empty() {
         request.headers_mut().insert(first_start::HEADER, 1.into());
     }

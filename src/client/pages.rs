@@ -93,13 +93,6 @@ impl Pages {
         self.revision
     }
 
-    #[doc(hidden)]
-    #[deprecated = "always false: pages have one revision, or fail with `Error::Compacted`"]
-    #[must_use]
-    pub fn is_torn(&self) -> bool {
-        false
-    }
-
     /// Whether the range has entries after those handed out, as when its limit is reached.
     #[must_use]
     pub fn more(&self) -> bool {

@@ -350,13 +350,6 @@ impl Scan {
     pub fn revision(&self) -> u64 {
         self.revision.load(Ordering::Relaxed)
     }
-
-    #[doc(hidden)]
-    #[deprecated = "always false: a scan has one revision, or fails with `Error::Compacted`"]
-    #[must_use]
-    pub fn is_torn(&self) -> bool {
-        false
-    }
 }
 
 impl Stream for Scan {

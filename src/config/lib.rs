@@ -80,8 +80,8 @@ macro_rules! section {
 section!(
     /// The `[cluster]` section.
     Cluster, "cluster" {
-        name: text, join: list, peers: list, first_start: text, first_start_wait_ms: integer,
-        join_listed: bool, open: bool, first_token_file: text,
+        name: text, join: list, peers: list, join_listed: bool, open: bool,
+        first_token_file: text,
     }
 );
 section!(
@@ -101,7 +101,7 @@ section!(
     Storage, "storage" {
         log: text, segment_bytes: integer, preallocate_bytes: integer, sled_cache_bytes: integer,
         min_free_bytes: integer, quota_bytes: integer, history_bytes: integer, history_ms: integer,
-        start_times: bool, allow_tmpfs: bool,
+        allow_tmpfs: bool,
     }
 );
 section!(
@@ -155,7 +155,7 @@ section!(
 );
 section!(
     /// The `[runtime]` section.
-    Runtime, "runtime" { threads: integer, memory_bytes: integer, stop_delay_ms: integer, state_machine: text }
+    Runtime, "runtime" { threads: integer, memory_bytes: integer, stop_delay_ms: integer }
 );
 section!(
     /// The `[log]` section.
@@ -374,10 +374,7 @@ impl Config {
     /// that shows no default may behave differently while it is unset.
     #[must_use]
     pub fn is_set(&self, key: &str) -> bool {
-        debug_assert!(
-            find(key).is_some_and(|it| it.unset != Unset::Default),
-            "{key} has a default"
-        );
+        assert!(find(key).is_some_and(|it| it.unset != Unset::Default), "{key} has a default");
         self.values.contains_key(key)
     }
 

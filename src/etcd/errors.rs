@@ -155,7 +155,7 @@ impl From<Failure> for Error {
             ErrorCode::NotFound => Self::LEASE_NOT_FOUND,
             ErrorCode::BadRequest if is_reused => explained(Code::FailedPrecondition),
             ErrorCode::BadRequest | ErrorCode::TooLarge => explained(Code::InvalidArgument),
-            // Programs of 0.8.0 match the error's code and text, so only append the name of the
+            // Programs of 0.9.0 match the error's code and text, so only append the name of the
             // cause.
             cause @ (ErrorCode::SessionExpired | ErrorCode::StaleRequest) => {
                 let Self { code, message } = explained(Code::FailedPrecondition);

@@ -71,10 +71,7 @@ pub async fn listed_cluster(config: &Config, node: NodeId, client: &Builder) -> 
     if answers.iter().any(has_begun) { addresses } else { Vec::new() }
 }
 
-pub(crate) async fn status(
-    client: &Builder,
-    address: &str,
-) -> Result<Status, quorate_client::Error> {
+async fn status(client: &Builder, address: &str) -> Result<Status, quorate_client::Error> {
     let client = client.clone().endpoint(address).pinned(true).deadline(ANSWER_TIME);
     client.connect_now().await?.status().await
 }

@@ -96,9 +96,6 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     start.settings.tls = keyrings;
     start.settings.jwt = verifier;
     let first_start = bootstrap::prepare(node, &start)?;
-    if first_start.is_none() {
-        exposure::check_upgrade(config, node, &start.settings).await?;
-    }
     let listeners =
         listeners.take().map_or_else(|| Listeners::bind(&node.client, &node.peer), Ok)?;
     if *layout == Layout::Alone {

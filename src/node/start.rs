@@ -52,7 +52,7 @@ pub fn require_disk(config: &Config, node: &Node, launcher: Launcher) -> Result<
 #[must_use]
 pub fn flags(config: &Config, node: &Node, launcher: Launcher) -> Flags {
     let is_etcd = launcher == Launcher::Etcd;
-    let joins_listed = config.cluster.join_listed || config.cluster.first_start == "all";
+    let joins_listed = config.cluster.join_listed;
     let node = Configured {
         cluster: config.cluster.name.clone(),
         cluster_id: cluster_id(&config.cluster.name, &membership(config)),

@@ -1,25 +1,25 @@
 //! The level that each command needs.
 //!
 //! Every variant and every field of a command is written out, without `_ =>` and `..`, so that the
-//! compiler asks for the level of a new one. The answer is [`V0_9`]. A new field that is encoded
+//! compiler asks for the level of a new one. The answer is [`V0_10`]. A new field that is encoded
 //! only when it is set needs that level only then.
 
-use quorate_protocol::wire::client::{AccessOp, Compare, Expect, KeyRange, Relation, Role, Target};
+use quorate_protocol::wire::client::{AccessOp, Compare, Expect, KeyRange, Relation, Target};
 
 use crate::kv::users::{RoleChange, UserChange, UserOp};
 use crate::kv::{Command, Scan, Step, Transaction, WriteOp};
 
-/// The level of version 0.8.0.
-pub const V0_8: u64 = 5;
-
-/// The level of version 0.9.0. All kinds of entry that 0.8.0 lacks share it.
+/// The level of version 0.9.0.
 pub const V0_9: u64 = 6;
 
+/// The level of version 0.10.0. All kinds of entry that 0.9.0 lacks share it.
+pub const V0_10: u64 = 7;
+
 /// The level of this version.
-pub const LEVEL: u64 = V0_9;
+pub const LEVEL: u64 = V0_10;
 
 /// The lowest level that a member can have. A peer below it is refused.
-pub const FLOOR: u64 = V0_8;
+pub const FLOOR: u64 = V0_9;
 
 /// The level that a node needs to read this command.
 #[must_use]
@@ -30,14 +30,12 @@ pub fn of_command(command: &Command) -> u64 {
         | Command::CloseSession { session: _ }
         | Command::Clock { advance_ms: _, renewed: _ }
         | Command::NameStore { number: _, revision: _ }
-        | Command::KeepHistory { bytes: _, stores_prefixes: false }
+        | Command::KeepHistory { bytes: _, stores_prefixes: _ }
         | Command::Resolve { session: _, id: _ }
         | Command::Retain(_)
         | Command::Time { unix_ms: _ }
-        | Command::LimitReplies { bytes: _ } => V0_8,
-        Command::KeepHistory { bytes: _, stores_prefixes: true } | Command::Due { unix_ms: _ } => {
-            V0_9
-        }
+        | Command::LimitReplies { bytes: _ }
+        | Command::Due { unix_ms: _ } => V0_9,
         Command::By { token: _, command } => of_command(command),
         Command::Write { session: _, id: _, acked: _, value_bytes: _, op } => of_write(op),
     }
@@ -57,15 +55,15 @@ pub fn of_write(op: &WriteOp) -> u64 {
         | WriteOp::Compact { revision: _ }
         | WriteOp::Update { key: _, value: _, lease: _, return_previous: _ }
         | WriteOp::Copy(_)
-        | WriteOp::SetQuota { prefix: _, bytes: _ } => V0_8,
+        | WriteOp::SetQuota { prefix: _, bytes: _ }
+        | WriteOp::Queue { op: _, unix_ms: _ }
+        | WriteOp::Touch { key: _, ttl_ms: _ } => V0_9,
         WriteOp::CompareAndSwap { key: _, expect, value: _ } => match expect {
-            Expect::Absent | Expect::Value(_) | Expect::ModRevision(_) => V0_8,
+            Expect::Absent | Expect::Value(_) | Expect::ModRevision(_) => V0_9,
         },
         WriteOp::DeleteRange { keys, return_previous: _ } => of_range(keys),
         WriteOp::Transaction(transaction) => of_transaction(transaction),
-        WriteOp::Queue { op: _, unix_ms: _ }
-        | WriteOp::Expiring { op: _, ttl_ms: _ }
-        | WriteOp::Touch { key: _, ttl_ms: _ } => V0_9,
+        WriteOp::Expiring { op, ttl_ms: _ } => of_write(op),
         WriteOp::Users(op) => of_users(op),
         WriteOp::Access(op) => of_access(op),
     }
@@ -73,12 +71,10 @@ pub fn of_write(op: &WriteOp) -> u64 {
 
 fn of_access(op: &AccessOp) -> u64 {
     match op {
-        AccessOp::Create { token, hash: _ } => {
-            let old = [Role::Reader, Role::Writer, Role::Operator, Role::Admin];
-            if old.contains(&token.grant.role) { V0_8 } else { V0_9 }
-        }
-        AccessOp::Revoke(_) | AccessOp::Set(_) => V0_8,
-        AccessOp::Grant { name: _, role: _, prefixes: _ }
+        AccessOp::Create { token: _, hash: _ }
+        | AccessOp::Revoke(_)
+        | AccessOp::Set(_)
+        | AccessOp::Grant { name: _, role: _, prefixes: _ }
         | AccessOp::Rotate { name: _, hash: _, old_ends_at: _, ends_at: _ } => V0_9,
     }
 }
@@ -90,20 +86,20 @@ fn of_users(op: &UserOp) -> u64 {
         | UserOp::User(_, UserChange::Add(_) | UserChange::Delete | UserChange::SetPassword(_))
         | UserOp::User(_, UserChange::Grant(_) | UserChange::Revoke(_) | UserChange::Rehash(_))
         | UserOp::Role(_, RoleChange::Add | RoleChange::Delete)
-        | UserOp::Role(_, RoleChange::Grant(_, _) | RoleChange::Revoke(_)) => V0_8,
+        | UserOp::Role(_, RoleChange::Grant(_, _) | RoleChange::Revoke(_)) => V0_9,
     }
 }
 
 /// Both branches count: a node reads the whole entry before it knows which one runs.
 fn of_transaction(Transaction { compare, success, failure, upfront: _ }: &Transaction) -> u64 {
     let steps = success.iter().chain(failure).map(of_step);
-    steps.chain(compare.iter().map(of_compare)).fold(V0_8, u64::max)
+    steps.chain(compare.iter().map(of_compare)).fold(V0_9, u64::max)
 }
 
 fn of_step(step: &Step) -> u64 {
     match step {
         Step::Write(op) => of_write(op),
-        Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => V0_8,
+        Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => V0_9,
         Step::Scan(scan) | Step::WholeScan(scan) => {
             let Scan { keys, limit: _, reverse: _, keys_only: _, count_only: _ } = scan;
             of_range(keys)
@@ -118,13 +114,13 @@ fn of_compare(Compare { key: _, relation, target }: &Compare) -> u64 {
         | Target::Version(_)
         | Target::CreateRevision(_)
         | Target::ModRevision(_)
-        | Target::Lease(_) => V0_8,
-        Target::Number(_) => V0_9,
+        | Target::Lease(_)
+        | Target::Number(_) => V0_9,
     }
 }
 
 fn of_range(keys: &KeyRange) -> u64 {
     match keys {
-        KeyRange::Prefix(_) | KeyRange::Between { start: _, end: _ } => V0_8,
+        KeyRange::Prefix(_) | KeyRange::Between { start: _, end: _ } => V0_9,
     }
 }

@@ -229,9 +229,8 @@ async fn two_empty_disks_wait_for_the_node_with_the_data() {
     site.kill(1);
     site.wipe(2);
     site.wipe(3);
-    let of_old_file = ["cluster.first_start=majority", "cluster.first_start_wait_ms=0"];
-    site.start(2, THREE, &["--set", of_old_file[0], "--set", of_old_file[1]]);
-    site.start(3, THREE, &["--set", of_old_file[0], "--set", of_old_file[1]]);
+    site.start(2, THREE, &[]);
+    site.start(3, THREE, &[]);
     site.waits(2, "waiting for node 1, which may have data").await;
     for word in ["status", "doctor"] {
         let said = run(site.command(2).arg(word)).text();

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::{digest, move_members, on_copies, path, unpack_all};
 use crate::quorate;
 
-pub(super) const ARCHIVES: [&str; 4] = ["0.5.0", "0.6.0", "0.7.0", "0.8.0"];
+pub(super) const ARCHIVES: [&str; 5] = ["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"];
 
 /// A copy of these parts of an archive, and its `expected.json`.
 pub(super) fn unpacked(version: &str, parts: &[&str]) -> (TempDir, Value) {

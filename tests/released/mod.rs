@@ -20,6 +20,7 @@ use crate::quorate;
 mod etcd_flags;
 mod etcd_load;
 mod level_4;
+mod queues;
 mod status;
 mod tokens;
 pub(crate) mod upgrades;
@@ -190,9 +191,8 @@ async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
 }
 
 #[tokio::test]
-async fn a_store_without_times_records_them_whatever_start_times_says() {
+async fn a_store_without_times_records_them_from_now_on() {
     let mut cluster = on_copies("0.1.0", "bb", SEGMENTS.log);
-    cluster.edit_config("[storage]\n", "[storage]\nstart_times = false\n");
     cluster.start_all();
     cluster.client().await.put("timed", "value").await.unwrap();
     cluster.settled().await;

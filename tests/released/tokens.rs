@@ -1,4 +1,4 @@
-//! What 0.8.0 stored at level 5: a token for a prefix, a queue and a lock.
+//! What was stored at level 5 or later: a token for a prefix, a queue and a lock.
 
 use std::assert_matches;
 
@@ -11,7 +11,7 @@ use super::level_4::unpacked;
 use super::{move_members, on_copies, path};
 use crate::quorate;
 
-const VERSION: &str = "0.8.0";
+const VERSIONS: [&str; 2] = ["0.8.0", "0.9.0"];
 
 struct Stored {
     dir: TempDir,
@@ -20,9 +20,9 @@ struct Stored {
 }
 
 impl Stored {
-    fn unpack() -> Self {
+    fn unpack(version: &str) -> Self {
         let parts = ["tokens/root.token", "tokens/mailer.token", "tokens.backup"];
-        let (dir, expected) = unpacked(VERSION, &parts);
+        let (dir, expected) = unpacked(version, &parts);
         Self { dir, listed: expected["tokens"].as_str().unwrap().to_owned() }
     }
 
@@ -54,22 +54,26 @@ impl Stored {
 #[tokio::test]
 #[ignore = "needs xz"]
 async fn a_stored_token_keeps_its_prefix_queue_and_lock() {
-    let stored = Stored::unpack();
-    let mut cluster = on_copies(VERSION, "fixture", "tokens");
-    cluster.show(&stored.token("root"));
-    (1..=3).for_each(|id| cluster.start_node(id));
-    move_members(&cluster, &["--token-file", &stored.token_file("root")]).await;
-    stored.assert_rights(&cluster).await;
-    cluster.settled().await;
+    for version in VERSIONS {
+        let stored = Stored::unpack(version);
+        let mut cluster = on_copies(version, "fixture", "tokens");
+        cluster.show(&stored.token("root"));
+        (1..=3).for_each(|id| cluster.start_node(id));
+        move_members(&cluster, &["--token-file", &stored.token_file("root")]).await;
+        stored.assert_rights(&cluster).await;
+        cluster.settled().await;
+    }
 }
 
 #[tokio::test]
 #[ignore = "needs xz"]
 async fn a_restored_token_keeps_its_prefix_queue_and_lock() {
-    let stored = Stored::unpack();
-    let mut cluster = Setup::new(quorate(), 1).prepare();
-    cluster.quorate(&["restore", path(&stored.dir.path().join("tokens.backup"))]).success();
-    cluster.show(&stored.token("root"));
-    cluster.start_node(1);
-    stored.assert_rights(&cluster).await;
+    for version in VERSIONS {
+        let stored = Stored::unpack(version);
+        let mut cluster = Setup::new(quorate(), 1).prepare();
+        cluster.quorate(&["restore", path(&stored.dir.path().join("tokens.backup"))]).success();
+        cluster.show(&stored.token("root"));
+        cluster.start_node(1);
+        stored.assert_rights(&cluster).await;
+    }
 }

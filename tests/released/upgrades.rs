@@ -13,9 +13,9 @@ use super::etcd_load::{EtcdLoad, lock_and_unlock};
 use super::path;
 use crate::quorate;
 
-/// The commit of 0.8.0, which `tests/released/build` builds.
-const RELEASED_COMMIT: &str = "220aca84";
-const RELEASED_LEVEL: u64 = 5;
+/// The commit of 0.9.0, which `tests/released/build` builds.
+const RELEASED_COMMIT: &str = "4b7be698";
+const RELEASED_LEVEL: u64 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Version {

@@ -1,6 +1,6 @@
 //! No decision reads a message that is meant for people. The exceptions are texts for which a
 //! released wire format or public type has no other place. Each has one reader, which shares its
-//! words with the writer, and is pinned here: 0.8.0 sends and reads those words.
+//! words with the writer, and is pinned here: 0.9.0 sends and reads those words.
 
 use quorate_actors::node_status::STATE_HANGS;
 use quorate_actors::peer_actor::handshake::Refusal;
@@ -73,7 +73,7 @@ fn only_the_known_readers_look_into_a_message() {
 }
 
 #[test]
-fn the_refusals_that_0_8_0_sends_to_peers_are_understood() {
+fn the_refusals_that_0_9_0_sends_to_peers_are_understood() {
     let read = |why, reason: &str| Refusal::of(&Refused { why, reason: reason.to_owned() });
     let forced = "node 1 has removed all other members with --force-new-cluster. Run";
     assert_eq!(read(RefusedWhy::Removed, forced), Refusal::ForcedCluster);
@@ -83,7 +83,7 @@ fn the_refusals_that_0_8_0_sends_to_peers_are_understood() {
 }
 
 #[test]
-fn the_failures_that_0_8_0_sends_are_understood() {
+fn the_failures_that_0_9_0_sends_are_understood() {
     let quota = r#"out of space: the keys under "a/" have a quota of 1 KiB, which"#;
     let quota = Failure::new(ErrorCode::Overloaded, quota);
     assert!(quota.is_out_of_space());
@@ -103,7 +103,7 @@ fn the_failures_that_0_8_0_sends_are_understood() {
 }
 
 #[test]
-fn the_refused_changes_of_members_that_0_8_0_sends_are_understood() {
+fn the_refused_changes_of_members_that_0_9_0_sends_are_understood() {
     let id = NodeId(4);
     let texts = [
         (
@@ -145,7 +145,7 @@ fn the_refused_changes_of_members_that_0_8_0_sends_are_understood() {
 }
 
 #[test]
-fn the_refused_changes_of_users_that_0_8_0_sends_are_understood() {
+fn the_refused_changes_of_users_that_0_9_0_sends_are_understood() {
     use users::Refusal as Why;
     let texts = [
         (Why::UserExists, "user name already exists"),
@@ -175,7 +175,7 @@ fn the_refused_changes_of_users_that_0_8_0_sends_are_understood() {
 }
 
 #[test]
-fn the_reports_that_0_8_0_sends_are_understood() {
+fn the_reports_that_0_9_0_sends_are_understood() {
     let kind = |status, text: &str| {
         http::Refusal::of(&http::of_status(status, Some(text.to_owned()))).unwrap().kind()
     };
@@ -214,7 +214,7 @@ fn the_errors_of_etcd_are_understood() {
 
 /// The Python, JavaScript and Go clients look for these words, in any node's answer.
 #[test]
-fn nodes_still_write_the_words_that_0_8_0_reads() {
+fn nodes_still_write_the_words_that_0_9_0_reads() {
     let written = [
         ("src/state/watch/", "this connection has {there} watches, the limit is {"),
         ("src/core/forward/", "the request was executed, but "),

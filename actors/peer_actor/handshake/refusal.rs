@@ -1,6 +1,6 @@
-//! What a peer's refusal means. [`RefusedWhy`] cannot get new values, because 0.8.0 could not
+//! What a peer's refusal means. [`RefusedWhy`] cannot get new values, because 0.9.0 could not
 //! decode them. So two refusals are marked by words in their text. Only this file writes and reads
-//! those words. Nodes of 0.8.0 look for them too, so they must never change.
+//! those words. Nodes of 0.9.0 look for them too, so they must never change.
 
 use quorate_core::wire::peer::{Refused, RefusedWhy};
 use quorate_protocol::types::NodeId;

@@ -22,7 +22,7 @@ const BATCH_BYTES = 1 << 20;
 const ENVELOPE_BYTES = 32;
 const ARRAY_OF_TWO = 0x92;
 const ARRAY_OF_THREE = 0x93;
-const CLIENT_NAME = "quorate-js/0.9.0";
+const CLIENT_NAME = "quorate-js/0.10.0";
 const NOT_A_NODE = "the answer is not Quorate's protocol: does another program use this port?";
 
 /** Shared by all sockets, and empty between calls of `send`. */

@@ -77,15 +77,9 @@ export class WatchPool {
   async subscribe(address, request, receive, signal, isEager) {
     for (;;) {
       const connection = this.#connectionTo(address);
-      const { sharesProgress } = connection;
       try {
-        const args = { ...request, shared_progress: sharesProgress };
-        await connection.subscribe(args, receive, signal, isEager);
+        await connection.subscribe(request, receive, signal, isEager);
       } catch (error) {
-        if (sharesProgress && hasCode(error, "unsupported")) {
-          connection.sharesProgress = undefined;
-          continue;
-        }
         // The next watch starts at the session's node, which an idle session would not leave.
         if (connection.isInDoubt) this.#session.checkNode();
         const [, limit] = CONNECTION_FULL.exec(String(error)) ?? [];
@@ -141,8 +135,6 @@ class Connection {
   #silentMs = 0;
   /** A watch was requested, and nothing has arrived since. It may have been cancelled. */
   isInDoubt = false;
-  /** @type {true | undefined} Asks for one report on all watches, which 0.8.0 refuses. */
-  sharesProgress = true;
 
   /**
    * @param {string} address
@@ -168,7 +160,7 @@ class Connection {
     try {
       const socket = await unlessAborted(this.#opening, signal);
       if (this.#endReason) throw this.#endReason;
-      id = this.#send(socket, "watch", { ...request, progress_ms: PROGRESS_MS });
+      id = this.#send(socket, "watch", { ...request, progress_ms: PROGRESS_MS, shared_progress: true });
       await new Promise((_, fail) => {
         this.#subscribers.set(id, { receive, fail, reportsBefore: Infinity });
         if (isEager) this.#eager.add(id);

@@ -172,15 +172,6 @@ test("a shared report advances each watch that the node has accepted, and no oth
   assert.deepEqual(starts.sort(), ["a from 10", "b from 10", "c from 2"]);
 });
 
-test("a node that cannot share reports is asked for one on each watch", async (t) => {
-  const { db, all } = await scripted(t, ({ args, refuse }) => {
-    return args.shared_progress && !refuse("unsupported");
-  });
-  for (const key of ["a", "b"]) await db.watch({ key, fromRevision: 2 }).started;
-  const asked = all("watch").map(({ args }) => args.shared_progress);
-  assert.deepEqual(asked, [true, undefined, undefined]);
-});
-
 test("calls share the timer that checks their connection", async (t) => {
   const { db } = await scripted(t, () => false);
   const { mock } = t.mock.method(globalThis, "setTimeout");

@@ -54,7 +54,7 @@ IP_ADDRESS = re.compile(r"\[|(\d+\.){3}\d+:")
 """Begins an address whose host is one IP address, so that there is nothing to race."""
 BUGS = (AttributeError, ImportError, NameError, NotImplementedError, TypeError)
 """Errors of a dial that no node and no network can cause."""
-CLIENT_NAME = "quorate-python/0.9.0"
+CLIENT_NAME = "quorate-python/0.10.0"
 
 log = logging.getLogger("quorate")
 

@@ -33,9 +33,8 @@ TOKEN_ERRORS = frozenset({"unauthenticated", "permission_denied"})
 class Subscription:
     """One watch on one connection."""
 
-    def __init__(self, number: int, on_result: Callable[[Result], bool], shares: bool) -> None:
+    def __init__(self, number: int, on_result: Callable[[Result], bool]) -> None:
         self.number = number
-        self.shares_progress = shares
         self.is_accepted = False
         self.on_result = on_result
         """Takes an `ok` or an `event`, and returns whether it wants more."""
@@ -56,8 +55,6 @@ class WatchConnection:
         self._tokens = (rotation.token, rotation.token)
         """The session's token and the program's, when the connection opened."""
         self._capacity = DEFAULT_CAPACITY
-        self._shares_progress = True
-        """Asks for one report on all watches. Nodes before 0.9.0 refuse that."""
         self._subscriptions: dict[int, Subscription] = {}
         self._last_id = 0
         self._unsent: dict[int, bytes] = {}
@@ -77,9 +74,9 @@ class WatchConnection:
         """Ask the node for a watch."""
         if not self._subscriptions:
             self._silent_seconds = 0.0
-        shared = {"shared_progress": True} if self._shares_progress else {}
-        self._request("watch", {**arguments, "progress_ms": PROGRESS_SECONDS * 1_000, **shared})
-        subscription = Subscription(self._last_id, on_result, self._shares_progress)
+        progress = {"progress_ms": PROGRESS_SECONDS * 1_000, "shared_progress": True}
+        self._request("watch", {**arguments, **progress})
+        subscription = Subscription(self._last_id, on_result)
         self._subscriptions[subscription.number] = subscription
         return subscription
 
@@ -172,9 +169,6 @@ class WatchConnection:
             # This node's limit is below the default.
             accepted = sum(number < subscription.number for number in self._subscriptions)
             self._capacity = max(1, accepted)
-            self.unsubscribe(subscription)
-        elif error.code == "unsupported" and subscription.shares_progress:
-            self._shares_progress = False
             self.unsubscribe(subscription)
         else:
             self.unsubscribe(subscription, error)

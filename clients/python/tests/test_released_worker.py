@@ -1,4 +1,4 @@
-"""A worker with the client of 0.8.0 shares a queue and a lock with one of today."""
+"""A worker with the client of 0.9.0 shares a queue and a lock with one of today."""
 
 import os
 import subprocess
@@ -7,14 +7,14 @@ from pathlib import Path
 
 from quorate import Txn, sync
 
-RELEASED_COMMIT = "220aca84"
+RELEASED_COMMIT = "4b7be698"
 JOBS = 40
 WORKER = """
 import sys
-from quorate import Txn, sync
+from quorate import Txn, sync, transport
 
 with sync.connect(sys.argv[1]) as db:
-    assert not hasattr(db, "touch"), "this is not the released client"
+    assert transport.CLIENT_NAME.endswith("/0.9.0"), "this is not the released client"
     jobs = db.queue("jobs")
     jobs.put("delayed by the old client", delay=600)
     for _ in range(int(sys.argv[2])):

@@ -110,14 +110,3 @@ async def test_a_shared_report_advances_each_watch_that_the_node_has_accepted_an
         await first.socket.close()
         resumed = [(await node.next()).arguments for _ in watches]
         assert {it["key"]: it["from_revision"] for it in resumed} == {b"a": 10, b"b": 10, b"c": 2}
-
-
-async def test_a_node_that_cannot_share_reports_is_asked_for_one_on_each_watch():
-    async with manual_node("watch") as node, quorate.connect(node.address) as db:
-        watch = db.watch(key="a", from_revision=2)
-        await (await node.next()).refuse("unsupported")
-        second = await node.next()
-        assert "shared_progress" not in second.arguments
-        await second.refuse("unsupported")
-        with pytest.raises(quorate.NotExecuted, match="unsupported"):
-            await anext(watch)

@@ -52,9 +52,6 @@ pub struct InitArgs {
     /// The cluster's name, which cannot be changed later
     #[arg(long, requires = "nodes", default_value = "quorate")]
     pub name: String,
-    /// Has no effect: such a cluster always uses TLS
-    #[arg(long, requires = "nodes", hide = true)]
-    pub tls: bool,
 }
 
 /// The subcommands of `certs`.

@@ -33,7 +33,4 @@ pub struct MigrateArgs {
     /// not copied
     #[arg(long, requires = "finish")]
     pub no_freeze: bool,
-    /// The default of --finish
-    #[arg(long, requires = "finish", conflicts_with = "no_freeze", hide = true)]
-    pub freeze: bool,
 }

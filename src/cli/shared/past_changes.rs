@@ -85,20 +85,12 @@ impl NodeChanges {
 
     fn page(&mut self, path: &str) -> Result<Page, Failed> {
         let mut rounds = Rounds::within(self.patience);
-        let found = loop {
-            match self.nodes.find(path) {
+        loop {
+            match self.nodes.retry(path) {
                 Err(failed) if failed.exit == exit::UNREACHABLE && rounds.wait() => {}
-                found => break found?,
+                page => return page,
             }
-        };
-        // During an upgrade, another node may have the route.
-        found.map_or_else(|| self.nodes.try_each(path), Ok).map_err(|failed| match failed.exit {
-            exit::UNREACHABLE => {
-                let text = "a node of version 0.8 cannot list changes, and no newer one answers";
-                Failed::new(exit::USAGE, "unsupported", text)
-            }
-            _ => failed,
-        })
+        }
     }
 }
 

@@ -126,11 +126,9 @@ pub const NODE_KEYS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Keys that tune the node's own queues and files, or have no effect. They are accepted and explained
+/// Keys that tune the node's own queues and files. They are accepted and explained
 /// like all others, but config.toml leaves them out, because an operator has no reason to change them.
-pub const INTERNAL: [&str; 15] = [
-    "cluster.first_start",
-    "cluster.first_start_wait_ms",
+pub const INTERNAL: [&str; 11] = [
     "raft.memory_bytes",
     "raft.batch_entries",
     "raft.batch_bytes",
@@ -140,10 +138,8 @@ pub const INTERNAL: [&str; 15] = [
     "storage.segment_bytes",
     "storage.preallocate_bytes",
     "storage.sled_cache_bytes",
-    "storage.start_times",
     "limits.batch",
     "limits.peer_queue_bytes",
-    "runtime.state_machine",
 ];
 
 /// Sections and keys reserved for later versions. They get their own error, unlike typos.

@@ -54,7 +54,7 @@ pub const KEYS: &[Key] = &[
         "Whether other machines get in without credentials: as clients while the cluster requires no tokens, and as nodes if it has neither TLS nor a secret. Anyone who can reach such a cluster can read and write everything.",
     )
     .agreed()
-    .if_unset(Unset::Means("closed, but a node does not start beside an open member of 0.8")),
+    .if_unset(Unset::Means("closed, and config check warns if that could lock programs out")),
     key(
         "cluster.first_token_file",
         Kind::File(""),
@@ -76,18 +76,6 @@ pub const KEYS: &[Key] = &[
         "cluster.join_listed",
         Kind::Bool(false),
         "Whether an empty node joins the other [[node]]s if they already run a cluster, as with cluster.join. Otherwise the node exits if that cluster does not expect it. Either way, bootstrapping a new cluster needs all listed nodes.",
-    )
-    .changes(Change::WithoutRestart),
-    key(
-        "cluster.first_start",
-        Kind::Choice(&["majority", "all"]),
-        "With all, the same as cluster.join_listed = true. It is accepted because older files have it.",
-    )
-    .changes(Change::WithoutRestart),
-    key(
-        "cluster.first_start_wait_ms",
-        int(60_000, 0, 86_400_000, "milliseconds"),
-        "Has no effect: a new cluster waits for all listed nodes. It is accepted because older files have it.",
     )
     .changes(Change::WithoutRestart),
     key(
@@ -238,11 +226,6 @@ pub const KEYS: &[Key] = &[
         "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow; status and doctor warn if the history is shorter. The latest large delete may also use the free part of the quota for this long. Kubernetes needs ten minutes.",
     )
     .agreed(),
-    key(
-        "storage.start_times",
-        Kind::Bool(false),
-        "Has no effect: every store records the time and author of each change.",
-    ),
     key(
         "limits.key_bytes",
         int(4_096, 1, super::LONGEST_KEY_BYTES, "bytes"),
@@ -598,11 +581,6 @@ pub const KEYS: &[Key] = &[
         "runtime.stop_delay_ms",
         int(0, 0, 60_000, "milliseconds"),
         "How long a stopping node goes on serving while /readyz fails. Set it to the time that a load balancer needs to notice.",
-    ),
-    key(
-        "runtime.state_machine",
-        Kind::Choice(&["node", "own"]),
-        "Has no effect: the state machine always has its own thread. It is accepted because older files have it.",
     ),
     key(
         "log.level",

@@ -8,11 +8,11 @@ use super::routes::Way;
 use super::wait_queue_keys::require_leases;
 use crate::feature_levels::Levels;
 use quorate_protocol::types::Membership;
-use quorate_protocol::wire::client::rights::{Need, Rights};
+use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{
     AccessOp, ErrorCode, Failure, LeaseOp, Limits, Op, QueueAction, QueueKey, QueueOp,
 };
-use quorate_state::feature_levels::{V0_9, of_write};
+use quorate_state::feature_levels::of_write;
 use quorate_state::kv::{Command, ReadOp, WriteOp, needs};
 
 /// The deepest nesting of transactions. The log's decoder has a depth limit, and an entry
@@ -114,19 +114,7 @@ impl Admission<'_> {
 
     fn level(&self, op: &WriteOp) -> Result<(), Failure> {
         let Some((levels, members)) = self.upgrade else { return Ok(()) };
-        let level = if self.needs_new_rights(op) { of_write(op).max(V0_9) } else { of_write(op) };
-        levels.too_new(level, members).map_or(Ok(()), Err)
-    }
-
-    /// Whether a replica of 0.8.0 would find that the caller may not use a key of the write.
-    fn needs_new_rights(&self, op: &WriteOp) -> bool {
-        let Rights::Grant(grant) = self.rights else { return false };
-        let is_new = |key: &[u8]| QueueKey::is_since_0_9(key) && !grant.had_key_in_0_8(key);
-        op.needs().iter().any(|need| match need {
-            Need::ReadKey(key) | Need::WriteKey(key) => is_new(key),
-            Need::Read(keys) | Need::Write(keys) => is_new(keys.start()),
-            Need::Queue(..) | Need::Role(_) => false,
-        })
+        levels.too_new(of_write(op), members).map_or(Ok(()), Err)
     }
 }
 

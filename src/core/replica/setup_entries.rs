@@ -8,7 +8,7 @@ use super::raft_with_requests::RaftWithRequests;
 use super::{AppliedSummary, Config, Host, Observation};
 use crate::capacity;
 use quorate_protocol::types::{Moment, StoreId};
-use quorate_state::feature_levels::{V0_9, of_command};
+use quorate_state::feature_levels::of_command;
 use quorate_state::kv::{ClockProposer, Command, Summary, due_time, first_revision};
 
 /// How long a proposed limit may take to be applied before it is proposed again.
@@ -40,10 +40,9 @@ impl SetupEntries {
         let applied = raft.shared.applied_summary();
         let lacks_number = !applied.store.is_known();
         let bytes = self.config.history_bytes;
-        let stores_prefixes = applied.history.stores_prefixes || raft.shared.members_reach(V0_9);
-        let keep = Command::KeepHistory { bytes, stores_prefixes };
-        let lacks_history = applied.history.bound != Some(bytes)
-            || applied.history.stores_prefixes != stores_prefixes;
+        let keep = Command::KeepHistory { bytes, stores_prefixes: true };
+        let lacks_history =
+            applied.history.bound != Some(bytes) || !applied.history.stores_prefixes;
         // The published role changes only at the next drain, and commands may come before that.
         if !(lacks_number || lacks_history)
             || !proposer.bootstraps_store(raft.now, raft.node.leads(), true)
@@ -74,8 +73,8 @@ impl SetupEntries {
         } else if capacity::must_empty_history(&wanted, summary.revision, &history) {
             // A history that was disabled begins empty. If Raft takes only the first of these entries,
             // `bootstrap_store` proposes the second again.
-            let stores_prefixes = history.stores_prefixes || raft.shared.members_reach(V0_9);
-            let mut keep = |bytes| propose(&Command::KeepHistory { bytes, stores_prefixes }, raft);
+            let mut keep =
+                |bytes| propose(&Command::KeepHistory { bytes, stores_prefixes: true }, raft);
             let is_proposed = keep(0) && keep(self.config.history_bytes);
             self.retention_proposed = is_proposed.then_some(raft.now);
         }

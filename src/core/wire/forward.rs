@@ -24,9 +24,6 @@ use quorate_state::kv::{decode_reply, encode_reply};
 /// The path for forwarded calls, on a node's peer address.
 pub const FORWARD_PATH: &str = "/v1/forward";
 
-/// The header of the upgrade without which a leader of 0.8.0 sends large results whole.
-pub const SHORT_HEADER: &str = "quorate-short-answers";
-
 /// A result whose entries take more memory than this is large. Nodes need not agree on it.
 pub const LARGE_RESULT_BYTES: usize = 1 << 10;
 

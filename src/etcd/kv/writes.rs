@@ -43,7 +43,7 @@ fn is_limited(op: &WriteOp) -> bool {
 }
 
 /// The same write without the limits on the number of keys. This form is tried second: it has
-/// another request hash, so a retry through a node of 0.8.0 would be refused as a different request.
+/// another request hash, so a retry through a node of 0.9.0 would be refused as a different request.
 fn without_limits(op: WriteOp) -> WriteOp {
     let mut txn = match op {
         WriteOp::Transaction(txn) => txn,

@@ -1,4 +1,4 @@
-//! What members tell each other, as JSON. Members of 0.8.0 send and read the same.
+//! What members tell each other, as JSON. Members of 0.9.0 send and read the same.
 
 use quorate_protocol::types::ClusterId;
 use serde::{Deserialize, Serialize};

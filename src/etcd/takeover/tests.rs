@@ -85,7 +85,7 @@ fn a_member_that_was_restored_alone_refuses_a_sibling_cluster_whichever_lists_th
 }
 
 #[test]
-fn stages_and_records_keep_the_format_that_0_8_0_reads() {
+fn stages_and_records_keep_the_format_that_0_9_0_reads() {
     fn same<T: Serialize + for<'a> Deserialize<'a>>(json: &Value) {
         assert_eq!(json!(serde_json::from_value::<T>(json.clone()).unwrap()), *json);
     }

@@ -1,21 +1,17 @@
-//! Keeps a node from being open to other machines by accident, and an upgrade from closing it to
-//! programs that have no token yet.
+//! Keeps a node from being open to other machines by accident.
 
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
 use std::path::Path;
 
-use futures_util::future::join_all;
 use quorate_actors::gateway::auth::login_token::hash_in;
-use quorate_actors::settings::{Exposure, FirstTokens, Settings};
-use quorate_client::Client;
+use quorate_actors::settings::{Exposure, FirstTokens};
 use quorate_config::multi_machine::host_of;
 use quorate_config::{Config, Node, without_scheme};
 use quorate_net::{secrets, text};
 use quorate_protocol::wire::client::TokenHash;
-use quorate_state::feature_levels::V0_9;
 
+use crate::Error;
 use crate::start::Launcher;
-use crate::{Error, join, tls};
 
 /// The file beside the configuration with whose token an empty node finds its cluster.
 pub const JOIN_TOKEN: &str = "join.token";
@@ -90,30 +86,6 @@ pub fn check_listed(config: &Config, launcher: Launcher) -> Result<Option<String
 /// Whether the node refuses anonymous strangers, although its owner has not asked for that.
 fn may_lock_out(config: &Config, exposure: &Exposure) -> bool {
     exposure.is_closed() && !config.is_set("cluster.open")
-}
-
-/// Refuses a start beside a member that serves anybody because it runs 0.8.0. That member keeps
-/// serving, so the owner learns of the change before any program fails.
-///
-/// # Errors
-/// If there is such a member.
-pub async fn check_upgrade(config: &Config, node: &Node, settings: &Settings) -> Result<(), Error> {
-    if settings.directory_level >= V0_9 || !may_lock_out(config, &settings.web.exposure) {
-        return Ok(());
-    }
-    let anonymous = Client::builder().security(tls::client_security(config, node)?);
-    let others = config.nodes.iter().filter(|other| other.id != node.id);
-    let answers = join_all(others.map(|other| join::status(&anonymous, &other.client_advertise)));
-    let mut answers = answers.await.into_iter().flatten();
-    match answers.find(|it| it.version.starts_with("0.8.") && !it.lacks_store()) {
-        Some(open) => Err(Error::config(format!(
-            "node {} does not start, because it would refuse programs that work now: node {} runs \
-             {} and serves anybody, and this version serves other machines only with a token. \
-             {OPEN_OR_TOKENS}",
-            node.id, open.node, open.version
-        ))),
-        None => Ok(()),
-    }
 }
 
 fn judge(

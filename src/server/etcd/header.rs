@@ -18,12 +18,10 @@ impl Api {
         HIGH_BIT | node.0 << REPEATED_AT | node.0
     }
 
-    /// The node that this member id stands for; `None` if it is not a valid member id. A client may
-    /// have kept an id that does not repeat the node's id, and 0.8.0 accepts that form too.
+    /// The node that this member id stands for; `None` if it is not a valid member id.
     pub(super) fn node_id(member_id: u64) -> Option<NodeId> {
         let node = NodeId(member_id & u64::from(u16::MAX));
-        let is_known = [Self::member_id(node), HIGH_BIT | node.0].contains(&member_id);
-        (node.0 > 0 && is_known).then_some(node)
+        (node.0 > 0 && member_id == Self::member_id(node)).then_some(node)
     }
 }
 

@@ -17,19 +17,12 @@ pub(super) async fn increment_key(request: &Head<'_>, web: &Web, body: Payload) 
     let params = Params::of(request, &["op", "by", "ttl_ms", IF_MOD_REVISION])?;
     let key = web.key(request, EMPTY)?;
     let increment = Increment { key: key.clone(), by: params.signed("by")?.unwrap_or(1) };
-    let outcome = match params.number("ttl_ms")? {
-        Some(ttl_ms) => {
-            let count = (Expiring::Increment(increment), ttl_ms);
-            web.write_expiring(&client, request, &params, &key, count).await?
-        }
-        None => web.write(&client, request, &params, &key, Op::Increment(increment)).await?,
+    let op = match params.number("ttl_ms")? {
+        Some(ttl_ms) => Op::Expiring { write: Expiring::Increment(increment), ttl_ms },
+        None => Op::Increment(increment),
     };
-    let last = match &outcome {
-        Guarded::Done(Success::Transaction { results, .. }) => results.last(),
-        Guarded::Done(only) => Some(only),
-        Guarded::Refused { .. } => None,
-    };
-    let Some(Success::Increment { revision, index, number }) = last else {
+    let outcome = web.write(&client, request, &params, &key, op).await?;
+    let Guarded::Done(Success::Increment { revision, index, number }) = &outcome else {
         return refused(request, &outcome);
     };
     Ok(HttpResponse::Ok().json(json!({"revision": revision, "index": index, "number": number})))

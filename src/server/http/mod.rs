@@ -33,7 +33,6 @@ mod keys;
 pub(crate) mod metrics;
 mod metrics_formats;
 mod middleware;
-mod own_lease;
 mod pages;
 mod params;
 mod probes;

@@ -8,7 +8,7 @@ use actix_web::http::header::{
 };
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
-use quorate_actors::gateway::{Client, WriteId};
+use quorate_actors::gateway::Client;
 use quorate_core::gateway::Way;
 use quorate_protocol::wire::client::{
     Append, Delete, ErrorCode, Expiring, Failure, Op, Put, Success,
@@ -65,13 +65,11 @@ pub(super) async fn put_key(request: &Head<'_>, web: &Web, body: Payload) -> Ans
         return Ok(refused);
     }
     let put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
-    let outcome = match ttl_ms {
-        Some(ttl_ms) => {
-            let put = (Expiring::Put(put), ttl_ms);
-            Box::pin(web.write_expiring(&client, request, &params, &key, put)).await?
-        }
-        None => web.write(&client, request, &params, &key, Op::Put(put)).await?,
+    let op = match ttl_ms {
+        Some(ttl_ms) => Op::Expiring { write: Expiring::Put(put), ttl_ms },
+        None => Op::Put(put),
     };
+    let outcome = web.write(&client, request, &params, &key, op).await?;
     if client.way() == Way::RelayedHttp {
         // The write is done, so a failure here must not be reported. Without the store id,
         // the `ETag` just matches nothing.
@@ -194,19 +192,6 @@ impl Web {
         key: &Bytes,
         op: Op,
     ) -> Result<Guarded, Failure> {
-        let (op, id) = self.guarded(client, request, params, key, op).await?;
-        client.write(op, id).await.map(unwrap)
-    }
-
-    /// Wraps the write in the request's conditions, and returns it with its id.
-    pub(super) async fn guarded(
-        &self,
-        client: &Client,
-        request: &RequestHead,
-        params: &Params,
-        key: &Bytes,
-        op: Op,
-    ) -> Result<(WriteOp, WriteId), Failure> {
         let conditions = Conditions::of(request.headers())?;
         if conditions.name_tags() {
             self.learn_store(client).await?;
@@ -214,7 +199,8 @@ impl Web {
         let revisions = self.revisions(request, params, &conditions)?;
         let idempotency_key = idempotency(request.headers())?;
         let op = as_write(&revisions.guard(key, op))?;
-        Ok((op, write_id(idempotency_key, acked(request.headers())?)))
+        let id = write_id(idempotency_key, acked(request.headers())?);
+        client.write(op, id).await.map(unwrap)
     }
 
     /// Catches up with the leader if this node does not know the store id. After a restart,

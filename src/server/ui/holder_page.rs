@@ -14,15 +14,13 @@ pub(crate) struct HolderPage {
 }
 
 impl HolderPage {
-    /// Each part has a node's first rows from the lease `first` on, and the number of its others.
-    pub(super) fn of(parts: impl Iterator<Item = (Vec<Holder>, usize)>, first: u64) -> Self {
+    /// Each part has a node's first rows from the page's first lease on, and the number of its others.
+    pub(super) fn of(parts: impl Iterator<Item = (Vec<Holder>, usize)>) -> Self {
         let (mut rows, mut all, mut ends) = (Vec::new(), 0, Vec::new());
         for (listed, more) in parts {
             ends.extend(listed.last().filter(|_| more > 0).map(|row| row.lease));
-            // A node of 0.8.0 always begins with its first row.
-            let before = rows.len();
-            rows.extend(listed.into_iter().filter(|row| row.lease >= first));
-            all += rows.len() - before + more;
+            all += listed.len() + more;
+            rows.extend(listed);
         }
         rows.sort_by_key(|row| (row.lease, !row.is_open));
         let end = ends.into_iter().min().and_then(|end| past_first(end, &rows));
@@ -54,7 +52,7 @@ mod tests {
                 let mut rows = later.map(|&lease| Holder { lease, ..Holder::default() });
                 (rows.by_ref().take(3).collect(), rows.count())
             });
-            let page = HolderPage::of(parts, first);
+            let page = HolderPage::of(parts);
             found.extend(page.rows.iter().take(room).map(|row| row.lease));
             next = page.next(page.rows.len().min(room));
         }

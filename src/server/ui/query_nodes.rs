@@ -103,7 +103,7 @@ impl Collector {
         let request = ReportRequest { holders, first_lease, ..ReportRequest::default() };
         let (nodes, found) =
             self.ask_all(request, |it| Some((it.holders?, it.more_holders))).await?;
-        Ok((nodes, HolderPage::of(found.into_iter().map(|(_, part)| part), first_lease)))
+        Ok((nodes, HolderPage::of(found.into_iter().map(|(_, part)| part))))
     }
 
     /// Returns a row for every member, and the `part` of each answer.

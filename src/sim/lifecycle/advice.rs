@@ -78,7 +78,7 @@ impl Site {
             5 => self.stop(host),
             6 => self.start_service(host, joins),
             7 | 8 => self.links.apart = [host].into(),
-            // Out of the third node's reach, two empty ones of 0.8.0 can bootstrap a second
+            // Out of the third node's reach, two empty, impatient ones can bootstrap a second
             // cluster.
             _ => {
                 self.links.apart = [host].into();

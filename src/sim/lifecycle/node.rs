@@ -64,8 +64,8 @@ pub(super) struct Node {
     pub(super) bootstrap: Option<Bootstrap>,
     /// Whether it still waits for the other bootstrap members.
     pub(super) is_waiting: bool,
-    /// Whether it bootstraps a store without a silent node, as 0.8.0 does. Such stores must stay
-    /// apart.
+    /// Whether it bootstraps a store without a silent node. Stored data may come from such a start, and
+    /// such stores must stay apart.
     pub(super) is_impatient: bool,
     has_majority_since: Option<Moment>,
     /// The peers whose handshakes fail because of their cluster or store, with their numbers.

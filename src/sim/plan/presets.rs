@@ -6,7 +6,7 @@ use crate::chance::Chance;
 /// A group of related settings. About two seeds in five have a theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Theme {
-    /// Members of version 0.8.0 are upgraded one by one.
+    /// Members of the last release are upgraded one by one.
     Upgrade,
     /// Clients with tokens for some keys share keys and leases.
     Tokens,

@@ -4,7 +4,6 @@
 //! real one does. The result keeps the shape that the client expects.
 
 use quorate_protocol::wire::client::{Compare, KeyRange, Op, Relation, Target};
-use quorate_state::feature_levels::{V0_8, of_write};
 use quorate_state::kv::{RangeCompare, Scan, Step, Transaction, WriteOp};
 
 use super::{AREAS, PREFIX, is_its_transaction};
@@ -17,9 +16,21 @@ pub fn translate(op: &Op, chance: &mut Chance) -> Option<WriteOp> {
     if !is_its_transaction(op) && !AREAS.iter().any(is_in) {
         return None;
     }
-    // etcd's API has no conditions on numbers.
-    let plain = WriteOp::from_op(op).filter(|plain| of_write(plain) == V0_8)?;
+    let plain = WriteOp::from_op(op).filter(etcd_can_express)?;
     Some(write(plain.clone(), chance)).filter(|translated| *translated != plain)
+}
+
+/// etcd's API has no queues, times to live of keys, or conditions on numbers.
+fn etcd_can_express(op: &WriteOp) -> bool {
+    let WriteOp::Transaction(all) = op else {
+        return !matches!(
+            op,
+            WriteOp::Queue { .. } | WriteOp::Expiring { .. } | WriteOp::Touch { .. }
+        );
+    };
+    let mut steps = all.success.iter().chain(&all.failure);
+    !all.compare.iter().any(|compare| matches!(compare.target, Target::Number(_)))
+        && !steps.any(|step| matches!(step, Step::Write(op) if !etcd_can_express(op)))
 }
 
 fn write(op: WriteOp, chance: &mut Chance) -> WriteOp {

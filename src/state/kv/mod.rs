@@ -145,7 +145,7 @@ pub use record::{decode_reply, encode_reply};
 pub use repack::Repack;
 pub use rights::needs;
 pub use scrub::Scrub;
-pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
+pub use sessions::request_hash::is_reused_id;
 pub use snapshot::assembler::Assembler;
 pub use snapshot::backup;
 pub use snapshot::builder::Builder;

@@ -29,7 +29,7 @@ use super::dir_error::failed;
 use super::locks::{self, Lock, lock_to_read, take};
 use super::restoring::{self, Restoring};
 
-/// The format of a new directory. Its node may join a cluster that can still go back to 0.8.0.
+/// The format of a new directory. Its node may join a cluster that can still go back to 0.9.0.
 const FIRST_FORMAT: u64 = quorate_state::feature_levels::FLOOR;
 /// The newest format that this version reads. A directory's format rises with the highest level
 /// that its log has used.

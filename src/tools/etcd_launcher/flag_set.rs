@@ -133,7 +133,7 @@ impl FlagSet {
 
     /// An empty value counts as none.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        debug_assert!(flag_support::find(name).is_some_and(|row| row.0 == name), "{name}");
+        assert!(flag_support::find(name).is_some_and(|row| row.0 == name), "{name}");
         self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 

@@ -289,7 +289,7 @@ async fn the_store_and_its_past() {
     assert_eq!(text(store.get_at("a", first).await.unwrap()).unwrap(), "1");
     let mut scan: Scan = store.scan("a");
     assert_eq!(scan.next().await.unwrap().unwrap().key, "a");
-    assert!(scan.revision() > first && !scan.is_torn());
+    assert!(scan.revision() > first);
     assert_eq!(store.scan_at("a", first).all().await.unwrap().len(), 1);
     let client = store.client();
     assert_eq!(client.range_at(KeyRange::all(), first).await.unwrap().count, 1);
@@ -445,7 +445,7 @@ async fn pages_lists_and_watches() {
     assert!(keys.len() == 1 && keys[0].value.is_empty());
     let mut pages: Pages = client.pages(Range::of(KeyRange::prefix("a/"))).await.unwrap();
     assert_eq!(pages.next().await.unwrap().unwrap().len(), 2);
-    assert!(pages.revision() > first && !pages.is_torn() && !pages.more());
+    assert!(pages.revision() > first && !pages.more());
     let watch = Watch::of(Watched::Prefix("a/".into()));
     let Present { entries, revision, mut changes, .. } =
         client.list_and_watch(watch).await.unwrap();

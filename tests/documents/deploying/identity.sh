@@ -47,7 +47,7 @@ prints "/etc/quorate/config.toml is fine" quorate config check
 mkdir quorate-data
 prints "built-in configuration is fine" quorate config check
 mkdir here && cd here
-quorate config init --tls --name here --nodes own,db2,db3
+quorate config init --name here --nodes own,db2,db3
 prints "cluster here" quorate config check
 QUORATE_CONFIG= prints "QUORATE_CONFIG is empty" quorate config check
 QUORATE_CONFIG=/etc/quorate/config.toml prints "cluster quorate" quorate config check

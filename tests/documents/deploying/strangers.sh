@@ -115,18 +115,13 @@ echo "== an open cluster of the release"
 cd "$SCRATCH/old"
 scheme=http trust=()
 cp ../plain/secret .
-echo 'secret_file = "secret"' >>config.toml
+printf 'secret_file = "secret"\nopen = true\n' >>config.toml
 for n in 1 2 3; do start $n "$RELEASED"; done
 quorate --timeout-ms 60000 put greeting hello
 prints "the cluster is open at n1, n2, n3" quorate doctor
-stop 2
-prints "would refuse programs that work now" ssh db2 timeout 60 quorate --config "$PWD/config.toml" node
-quorate --timeout-ms 60000 put greeting still
-start 2 "$RELEASED"
-{ cat config.toml; echo "open = true"; } >open.toml
 for n in 1 2 3; do
     quorate status --safe-to-stop $n --wait 1m
     stop $n
-    start $n quorate open.toml
+    start $n quorate
 done
-eventually prints still stranger get greeting
+eventually prints hello stranger get greeting

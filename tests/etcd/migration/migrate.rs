@@ -326,7 +326,7 @@ fn a_second_try_after_a_switch_that_was_called_off_freezes_nothing() {
     quorate_harness::run(Command::new("etcdctl").args(["--endpoints", from, "alarm", "disarm"]))
         .success();
     put(&etcd.gateway(), "later", "1", 0);
-    for more in [&[][..], &["--finish", "--freeze"]] {
+    for more in [&[][..], &["--finish"]] {
         let refused = cluster.quorate(&[&["migrate", "--from", from], more].concat());
         assert!(
             refused.out.is_empty() && refused.err.contains("empty their data"),

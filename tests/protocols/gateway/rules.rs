@@ -169,7 +169,7 @@ fn token_command(stage: &Stage, words: &[&str]) -> String {
 }
 
 /// Node 3 meets the others, but is gone before the first election. They must assume that it runs
-/// 0.8.0, which holds back none of the writes that it can read.
+/// 0.9.0, which holds back none of the writes that it can read.
 fn level() -> Stage {
     let mut cluster = prepare(3_000);
     for (from, to) in [(1, 2), (2, 3), (3, 1)] {
@@ -186,7 +186,7 @@ fn level() -> Stage {
     (1..=2).for_each(|id| end_first_start(&cluster.data_dir(id)));
     (1..=2).for_each(|id| cluster.start_node(id));
     let mut stage = Stage::of(cluster);
-    let mut scene = stage.scene("a member may run 0.8.0", &WRITES);
+    let mut scene = stage.scene("a member may run 0.9.0", &WRITES);
     stage.lag(&mut scene);
     stage.play(scene, served);
     stage

@@ -26,7 +26,7 @@ async fn the_shortcut_answers_like_the_router_on_every_node() {
     let cases = [
         ("PUT", "a", None, "one", 200),
         ("PUT", "a/b%0A%ff?ttl_ms=60000", None, "", 200),
-        ("PUT", "a", Some(("Quorate-Relay", "always")), "one", 200),
+        ("PUT", "a", Some(("X-Unknown", "ignored")), "one", 200),
         ("PUT", "a", Some(("If-None-Match", "*")), "two", 412),
         ("PUT", "a", Some(("Content-Encoding", "gzip")), "two", 415),
         ("PUT", "a", Some(("Idempotency-Key", "x")), "two", 400),

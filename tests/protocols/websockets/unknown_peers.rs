@@ -135,15 +135,15 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
     }
 }
 
-const TOO_OLD: &str = "upgrade node 9 to 0.8.0 first, or stop all nodes and start them all";
+const TOO_OLD: &str = "upgrade node 9 to 0.9.0 first, or stop all nodes and start them all";
 
 #[tokio::test]
-async fn a_peer_before_0_8_0_is_refused_on_every_kind_of_connection() {
+async fn a_peer_before_0_9_0_is_refused_on_every_kind_of_connection() {
     let cluster = Cluster::start(quorate(), 1, "");
     let (_socket, _) = at_leader(&cluster, &[1]).await;
     let nobody = free_addresses(1).remove(0);
     for path in [RAFT_PATH, SNAPSHOT_PATH, FORWARD_PATH, PICTURE_PATH] {
-        for (level, is_refused) in [(None, true), (Some(4), true), (Some(5), false)] {
+        for (level, is_refused) in [(None, true), (Some(5), true), (Some(6), false)] {
             let guest = dial(&cluster, path, level).await;
             let refusal = shake_hands(guest, hello(&cluster, 1, 9, &nobody)).await.err();
             assert_eq!(refusal.map(|it| it.contains(TOO_OLD)), is_refused.then_some(true));
@@ -153,7 +153,7 @@ async fn a_peer_before_0_8_0_is_refused_on_every_kind_of_connection() {
 }
 
 #[tokio::test]
-async fn a_dialled_peer_before_0_8_0_gets_a_refusal_and_cannot_halt_the_node() {
+async fn a_dialled_peer_before_0_9_0_gets_a_refusal_and_cannot_halt_the_node() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let (_socket, _) = at_leader(&cluster, &[1]).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

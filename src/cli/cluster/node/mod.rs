@@ -135,9 +135,6 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     start.settings.jwt = verifier;
     start.settings.web.root_password = root_password;
     let first_start = bootstrap::prepare(node, &start)?;
-    if first_start.is_none() {
-        connect::run(async { Ok(exposure::check_upgrade(&config, node, &start.settings).await?) })?;
-    }
     if let Some(folder) = &args.playground {
         start = attach_to_playground(start, folder)?;
     }

@@ -103,10 +103,10 @@ mod tests {
 
     #[test]
     fn a_downgrade_is_open_to_a_version_only_while_a_member_runs_it() {
-        let old = (5, Some(&report("0.8.0", 5)));
-        let new = (6, Some(&report("0.9.0", 5)));
-        let has_newer_data = (6, Some(&report("0.9.0", 6)));
-        let open = json!({"state": "open", "to": "0.8.0"});
+        let old = (5, Some(&report("0.9.0", 5)));
+        let new = (6, Some(&report("0.10.0", 5)));
+        let has_newer_data = (6, Some(&report("0.10.0", 6)));
+        let open = json!({"state": "open", "to": "0.9.0"});
         let closed = json!({"state": "closed"});
         let unknown = json!({"state": "unknown", "silent": [2]});
         for (members, expected) in [
@@ -125,12 +125,13 @@ mod tests {
 
     #[test]
     fn a_downgrade_is_not_open_while_a_member_has_a_hole_in_its_log() {
-        let damaged = Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..report("0.9.0", 5) };
+        let damaged =
+            Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..report("0.10.0", 5) };
         let beside = |level, version| {
             downgrade([(level, Some(&report(version, 5))), (6, Some(&damaged))], true)
         };
-        assert_eq!(beside(5, "0.8.0"), json!({"state": "unknown", "cannot_restart": [2]}));
-        assert_eq!(beside(6, "0.9.0"), json!({"state": "closed"}));
+        assert_eq!(beside(5, "0.9.0"), json!({"state": "unknown", "cannot_restart": [2]}));
+        assert_eq!(beside(6, "0.10.0"), json!({"state": "closed"}));
         let line = Downgrade::Endangered { cannot_restart: vec![NodeId(2)] }.line();
         assert!(line.starts_with("way back  unknown: node 2 may not come back"));
     }

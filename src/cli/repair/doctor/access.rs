@@ -11,7 +11,6 @@ use crate::cli::args::Common;
 use crate::cli::cluster::machine_folders::outdated_first_token;
 use crate::cli::cluster::status::NodeSurvey;
 use crate::cli::shared::config_file::found_config;
-use crate::cli::shared::connect::is_loopback;
 use crate::cli::shared::{tls_and_token, token_file};
 
 const OPEN_TO_CLIENTS: &str = "any machine that reaches a client address can read and write. \
@@ -33,17 +32,7 @@ const UNATTENDED_TOKENS: [(&str, &str); 2] =
 pub(super) async fn warnings(common: &Common, survey: &NodeSurvey) -> Vec<String> {
     let config = found_config(common);
     let config = config.filter(|it| survey.reports().any(|node| node.cluster == it.cluster.name));
-    let has_certificate =
-        common.trust.cert.is_some() || config.as_ref().is_some_and(|it| it.tls.client_certificates);
-    let mut to_clients = Vec::new();
-    for (address, status) in answered(survey) {
-        // 0.8.0 does not report this, and treats all machines alike.
-        let may_be_open = status.version.starts_with("0.8.") && !status.lacks_store();
-        let is_tried = may_be_open && !has_certificate && !is_loopback(address);
-        if status.is_open_to_clients || is_tried && ask(common, address, None).await.is_ok() {
-            to_clients.push(status);
-        }
-    }
+    let to_clients: Vec<_> = survey.reports().filter(|it| it.is_open_to_clients).collect();
     let to_peers: Vec<_> = survey.reports().filter(|it| it.is_open_to_peers).collect();
     let mut warnings = Vec::new();
     warnings.extend(open_at(&to_clients, OPEN_TO_CLIENTS));
@@ -76,7 +65,7 @@ async fn token_fault(
 ) -> Option<String> {
     let token = token_file::read(&common.config_file().with_file_name(file)).ok()?;
     let (address, _) = answered(survey).find(|(_, status)| !status.lacks_store())?;
-    let why = ask(common, address, Some(token)).await.err()?.to_string();
+    let why = ask(common, address, token).await.err()?.to_string();
     Some(if Symptom::all_in(&why).contains(&Symptom::Refused(ErrorCode::Unauthenticated)) {
         if_refused.to_owned()
     } else {
@@ -84,19 +73,13 @@ async fn token_fault(
     })
 }
 
-/// Asks one node for its status, with other credentials than the command's own.
+/// Asks one node for its status, with another token than the command's own.
 async fn ask(
     common: &Common,
     address: &str,
-    token: Option<String>,
+    token: String,
 ) -> Result<Status, quorate_client::Error> {
     let client = Client::builder().security(tls_and_token::security()).endpoint(address);
     let client = client.pinned(true).deadline(Duration::from_millis(common.timeout_ms));
-    token
-        .into_iter()
-        .fold(client, |client, token| client.token(token))
-        .connect_now()
-        .await?
-        .status()
-        .await
+    client.token(token).connect_now().await?.status().await
 }

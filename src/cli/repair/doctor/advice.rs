@@ -20,7 +20,7 @@ const RECOVER: &str = "If a majority of the disks is lost for good, and not just
     quorate restore FILE";
 
 const RESTORE: &str = "If no node has its data any more, restore the newest backup or archive: see \
-    docs/backups/restore.md and docs/backups/restore-archive.md";
+    docs/backups/restore.md";
 
 /// Says how to bring a member back. `None` if its alarm says all.
 pub(super) fn bring_back(

@@ -170,8 +170,7 @@ impl HttpNodes {
     }
 
     fn prepared<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
-        // During an upgrade, a follower that still runs 0.8.0 relays only if it is asked to.
-        let mut request = shows_token(request).header("quorate-relay", "always");
+        let mut request = shows_token(request);
         if let Some(session) = self.session {
             request = request.header("idempotency-key", format!("{session}/1"));
         }

@@ -1,9 +1,8 @@
 //! Each rule of admission at its boundary, and the route of each way.
 
-use quorate_protocol::wire::client::rights::ResourceKind;
 use quorate_protocol::wire::client::{Admin, Expect, Op};
 use quorate_raft::{Inability, RoleKind};
-use quorate_state::feature_levels::{V0_8, of_write};
+use quorate_state::feature_levels::of_write;
 use quorate_state::kv::ReadOp;
 use quorate_state::kv::copy::{CopyOp, CopyStep, Version};
 
@@ -88,30 +87,6 @@ fn every_kind_of_request_needs_its_rights_and_a_write_needs_members_that_can_rea
     assert_eq!(code(writer.write(&append())), None);
     assert_eq!(code(upgrading.write(&append())), Some(ErrorCode::Unsupported));
     assert!(!may_gain_rights(rights) && may_gain_rights(&Rights::Roles([].into())));
-}
-
-#[test]
-fn a_queues_token_writes_a_note_only_once_all_members_allow_that() {
-    let members = heard().membership;
-    let mut old = Levels::at_start(NodeId(1), &members, |_| true);
-    members.ids().for_each(|id| _ = old.learn(id, V0_8));
-    let prefixes = ResourceKind::Queue.only("mail").into_iter().collect();
-    let mailer = Admission {
-        way: Way::Native,
-        name: "mailer",
-        rights: &Rights::Grant(Grant { role: Role::Writer, prefixes }),
-        ends_at: None,
-        limits: &Limits::default(),
-        upgrade: None,
-        has_space_alarm: false,
-    };
-    let upgrading = Admission { upgrade: Some((&old, &members)), ..mailer };
-    let [item, note] = ["", "/note"].map(|part| {
-        let key = format!("queue/mail/{:019}{part}", 1).into();
-        WriteOp::Delete { key, return_previous: false }
-    });
-    let codes = [upgrading.write(&item), upgrading.write(&note), mailer.write(&note)].map(code);
-    assert_eq!(codes, [None, Some(ErrorCode::Unsupported), None]);
 }
 
 #[test]

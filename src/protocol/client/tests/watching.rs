@@ -31,8 +31,6 @@ struct Rig {
     cut_off: &'static str,
     /// The store id, or 0 if the nodes know none yet.
     store: u64,
-    /// Whether nodes refuse `shared_progress`, as those of 0.8.0 do.
-    is_old: bool,
 }
 
 impl Rig {
@@ -56,7 +54,6 @@ impl Rig {
             compacted: false,
             cut_off: "",
             store: 0,
-            is_old: false,
         };
         rig.carry_out();
         rig
@@ -106,9 +103,6 @@ impl Rig {
                 Op::Watch(WatchOp::Begin(_)) if self.compacted && !self.is_at(self.cut_off) => {
                     let failure = Failure::new(ErrorCode::Compacted, "gone");
                     Err(Failure { revision: Some(99), ..failure })
-                }
-                Op::Watch(WatchOp::Begin(begin)) if begin.shared_progress && self.is_old => {
-                    Err(Failure::new(ErrorCode::Unsupported, "shared_progress"))
                 }
                 Op::Watch(WatchOp::Begin(Begin { watch, .. })) => {
                     self.asked.insert(request.id, watch.from_revision);
@@ -224,16 +218,6 @@ fn a_shared_report_advances_the_watches_that_the_node_has_answered() {
     rig.watcher.disconnected(rig.now);
     rig.pass(Duration::from_secs(1));
     assert_eq!(rig.asked_from(), [501, 501, 6]);
-}
-
-#[test]
-fn a_node_that_refuses_shared_reports_still_serves_the_watch() {
-    let mut rig = Rig::new();
-    rig.is_old = true;
-    rig.watcher.disconnected(rig.now);
-    rig.pass(Duration::from_secs(1));
-    rig.tell(11..13);
-    assert_eq!((rig.told, rig.ended, rig.addresses.len()), (vec![11, 12], vec![], 2));
 }
 
 #[test]

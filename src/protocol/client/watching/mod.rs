@@ -117,8 +117,6 @@ pub struct Watcher {
     /// Whether this node has refused a watch that another may serve. The client leaves once all its
     /// watches are answered, so that the watches try each node together, not one watch at a time.
     is_leaving: bool,
-    /// Whether the watches ask this node for shared progress reports, which nodes of 0.8.0 refuse.
-    may_share_progress: bool,
     /// The store id, once a node has reported it.
     store: StoreId,
     actions: VecDeque<WatcherAction>,
@@ -145,7 +143,6 @@ impl Watcher {
             probed: None,
             blind: None,
             is_leaving: false,
-            may_share_progress: true,
             store: StoreId::UNKNOWN,
             actions: VecDeque::new(),
         }
@@ -313,7 +310,7 @@ impl Watcher {
         let mut out = BytesMut::new();
         for (token, followed) in &mut self.watches {
             if followed.id.is_none() && !followed.paused {
-                followed.request(self.next_id, self.may_share_progress);
+                followed.request(self.next_id);
                 self.asked.insert(self.next_id, Asked::Watch(*token));
                 let op = Op::Watch(WatchOp::Begin(followed.wanted()));
                 encode_request(&mut out, self.next_id, &op, 0);
@@ -376,7 +373,6 @@ impl Watcher {
         self.probed = None;
         self.blind = None;
         self.is_leaving = false;
-        self.may_share_progress = true;
         for followed in self.watches.values_mut() {
             followed.id = None;
             followed.refusals.before.clear();
@@ -479,12 +475,6 @@ impl Watcher {
                 return self.route.succeeded();
             }
         };
-        if failure.code == ErrorCode::Unsupported && followed.takes_shared_reports() {
-            self.may_share_progress = false;
-            self.asked.retain(|id, _| Some(*id) != followed.id);
-            followed.id = None;
-            return;
-        }
         if failure.code == ErrorCode::Compacted && failure.revision != Some(NO_RESUMING) {
             let by = &mut followed.refusals.by;
             // A second refusal from one node means that the others have refused or are unreachable.

@@ -56,11 +56,11 @@ impl WatchState {
 
     /// Records that the watch is requested under this id. It shares the progress reports of its
     /// connection, unless the caller wants them more often.
-    pub(super) fn request(&mut self, id: u64, may_share_progress: bool) {
+    pub(super) fn request(&mut self, id: u64) {
         self.id = Some(id);
         self.is_answered = false;
         let is_hurried = (1..PROGRESS_MS).contains(&self.begin.watch.progress_ms);
-        self.begin.shared_progress = may_share_progress && !is_hurried;
+        self.begin.shared_progress = !is_hurried;
     }
 
     /// Whether a shared report that arrives now holds for this watch. One that arrives before the

@@ -1,7 +1,7 @@
 //! What nodes learn when they connect: each other's disk and version.
 //!
 //! The real handshake identifies a disk by a random number that the disk gets at the node's first
-//! start. An old node runs the same core, but reports the level of version 0.8.0.
+//! start. An old node runs the same core, but reports the level of the last release.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -188,8 +188,8 @@ impl<'a> Executor<'a> {
     /// Sets the rules that 0.8.0 lacks for a write: a new lease is reserved for its token, and a
     /// transaction sees no nested queue, lock or election.
     ///
-    /// They hold from the entry that sets `stores_prefixes`, which a leader proposes once all members
-    /// have [`V0_9`](crate::feature_levels::V0_9). So earlier entries keep their results.
+    /// They hold from the entry that sets `stores_prefixes`, so that the earlier entries of a
+    /// stored log keep their results.
     fn confine(&mut self, token: Option<TokenId>, op: &WriteOp) {
         let token = token.filter(|_| self.changes.history.stores_prefixes);
         // A copy's leases belong to the clients of its source.

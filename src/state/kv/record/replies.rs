@@ -107,7 +107,7 @@ const FIELDS_AT: usize = 3;
 /// Encodes a reply with the hash of its request, unless that is 0.
 ///
 /// With a hash, the fields are a map instead of an array. Stored data needs both forms to be read,
-/// and a node of 0.8.0 refuses an array with an extra element.
+/// and a node of 0.9.0 refuses an array with an extra element.
 pub(in crate::kv) fn encode_cached_reply(request: u64, reply: &OpResult) -> Bytes {
     if request == 0 {
         return encode_reply(reply);

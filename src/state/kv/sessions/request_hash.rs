@@ -9,22 +9,16 @@ use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::kv::command::is_drawn;
 use crate::kv::command::write::{Step, Transaction, WriteOp};
-use crate::kv::command::{drawn, is_drawn};
 
 /// The suffix of the message of a refused write. It is part of the peer protocol.
 const REUSED: &str =
     "was already used for a different request: this one was not executed, and needs a new id";
 
-/// The bits of a [drawn] lease number that do not count in the hash of a put.
+/// The bits of a [drawn](crate::kv::drawn) lease number that do not count in the hash of a put. Stored
+/// logs need this: in them, each attempt at a put with a time to live has a lease of its own.
 const ATTEMPT_BITS: u64 = 0xfff << 40;
-
-/// The number for the lease that a node grants for one attempt at a put. Lease numbers that differ
-/// only in `chance` give the put the same request hash.
-#[must_use]
-pub fn lease_of_attempt(request: u64, chance: u64) -> u64 {
-    without_attempt(drawn(request)) | (chance & ATTEMPT_BITS)
-}
 
 fn without_attempt(lease: u64) -> u64 {
     if is_drawn(lease) { lease & !ATTEMPT_BITS } else { lease }

@@ -7,7 +7,6 @@ use quorate_protocol::wire::client::{
 };
 
 use super::*;
-use crate::feature_levels::{V0_8, V0_9, of_write};
 use crate::kv::users::{Keys, Permission, Refusal, RoleChange, UserChange, UserOp};
 use crate::kv::{RangeCompare, ReadOp, Scan, Selection, Step, Transaction};
 
@@ -333,13 +332,6 @@ fn widen(name: &str, prefix: &str) -> AccessOp {
 
 fn rotate(name: &str, secret: u8, old_ends_at: u64, ends_at: u64) -> AccessOp {
     AccessOp::Rotate { name: name.into(), hash: [secret; 32], old_ends_at, ends_at }
-}
-
-#[test]
-fn new_roles_and_changes_of_tokens_wait_for_the_upgrade() {
-    let roles = [Role::Operator, Role::Monitor, Role::Backup].map(|role| token("a", role, ""));
-    assert_eq!(roles.map(|op| of_write(&access(op))), [V0_8, V0_9, V0_9]);
-    assert_eq!([widen("a", "a"), rotate("a", 1, 0, 0)].map(|op| of_write(&access(op))), [V0_9; 2]);
 }
 
 #[test]

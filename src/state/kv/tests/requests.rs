@@ -7,7 +7,7 @@ use quorate_protocol::wire::client::{
 };
 
 use super::*;
-use crate::feature_levels::{V0_8, of_command};
+use crate::feature_levels::{V0_9, of_command};
 use crate::kv::copy::{CopyOp, CopyStep, Version};
 use crate::kv::{KEY_WORK, RangeCompare, ReadOp, Scan, Selection, Step, Transaction};
 
@@ -120,7 +120,7 @@ fn a_write_is_long_work_by_the_keys_that_it_visits() {
 }
 
 #[test]
-fn the_commands_of_version_0_8_0_enter_the_log_while_a_member_runs_it() {
+fn the_commands_of_version_0_9_0_enter_the_log_while_a_member_runs_it() {
     let by_token = Command::By { token: 1, command: Box::new(sessionless(lend("a", 1))) };
     for command in [
         Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 1, number: 1 },
@@ -128,12 +128,13 @@ fn the_commands_of_version_0_8_0_enter_the_log_while_a_member_runs_it() {
         Command::Clock { advance_ms: 1, renewed: vec![1] },
         Command::Time { unix_ms: 1 },
         Command::LimitReplies { bytes: 1 },
+        Command::Due { unix_ms: 1 },
         by_token,
         sessionless(if_a_exists(vec![put("a", ""), clear("a".into())], vec![])),
         sessionless(comparing("a".into(), 1)),
         sessionless(steps(vec![Step::Abort(1), Step::LiftLimits])),
     ] {
-        assert_eq!(of_command(&command), V0_8, "{command:?}");
+        assert_eq!(of_command(&command), V0_9, "{command:?}");
     }
 }
 
@@ -177,9 +178,8 @@ fn a_retry_is_answered_without_an_entry_only_with_a_kept_reply() {
 }
 
 #[test]
-fn attempts_at_a_put_have_different_leases_and_are_one_request() {
-    let leases = [(1 << 20, 0), (1 << 20, u64::MAX), (1 << 21, 0)]
-        .map(|(request, chance)| crate::kv::lease_of_attempt(request, chance));
+fn stored_attempts_at_a_put_with_different_leases_are_one_request() {
+    let leases = [1 << 20, 1 << 20 | 0xfff << 40, 1 << 21].map(crate::kv::drawn);
     let mut replica = Replica::after(leases.map(|lease| WriteOp::GrantLease { lease, ttl_ms: 9 }));
     let session = replica.open(1_000, 8);
     let [first, retry, other] = leases.map(|it| replica.write_as(session, 1, 0, lend("a", it)));

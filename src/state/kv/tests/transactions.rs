@@ -166,14 +166,6 @@ fn a_condition_on_a_value_that_is_no_number_fails_the_transaction_if_it_is_reach
 }
 
 #[test]
-fn a_condition_on_a_number_waits_for_the_upgrade_of_all_members() {
-    use crate::feature_levels::{V0_9, of_write};
-    let compare = vec![is("a", Relation::Less, Target::Number(1))];
-    let inner = Op::Transaction(client::Transaction { compare, ..Default::default() });
-    assert_eq!(of_write(&transaction(vec![], vec![], vec![inner])), V0_9);
-}
-
-#[test]
 fn a_range_is_deleted_as_one_change_without_its_end() {
     let mut replica = Replica::default();
     for key in ["a", "b", "c", "d"] {
