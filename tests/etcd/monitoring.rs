@@ -26,14 +26,18 @@ fn id(value: &Value) -> u64 {
 }
 
 #[tokio::test]
-async fn member_ids_differ_as_doubles_and_their_plain_form_is_accepted() {
+async fn member_ids_differ_as_doubles_and_only_a_whole_id_names_a_member() {
     let cluster = steady::start("");
     let node = Gateway::at(cluster.endpoint(1));
     let members = node.ok("/cluster/member/list", &json!({}))["members"].take();
     let doubles = members.as_array().unwrap().iter().map(|it| (id(&it["ID"]) as f64).to_bits());
     assert_eq!(doubles.collect::<BTreeSet<_>>().len(), 3);
     let target = cluster.leader().await % 3 + 1;
-    node.ok("/maintenance/transfer-leadership", &json!({"targetID": (1_u64 << 60) + target}));
+    let mut ids = members.as_array().unwrap().iter().map(|it| id(&it["ID"]));
+    let whole = ids.find(|id| id & 0xffff == target).unwrap();
+    let transfer =
+        |id: u64| node.post("/maintenance/transfer-leadership", &json!({"targetID": id})).0;
+    assert_eq!([whole ^ target << 32, whole].map(transfer), [400, 200]);
     assert_eq!(cluster.leader().await, target);
 }
 

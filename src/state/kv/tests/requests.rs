@@ -179,7 +179,7 @@ fn a_retry_is_answered_without_an_entry_only_with_a_kept_reply() {
 
 #[test]
 fn stored_attempts_at_a_put_with_different_leases_are_one_request() {
-    let leases = [1 << 20, 1 << 20 | 0xfff << 40, 1 << 21].map(crate::kv::drawn);
+    let leases = [1, 1 | 0xfff << 40, 2].map(|bits: u64| 1 << 52 | bits);
     let mut replica = Replica::after(leases.map(|lease| WriteOp::GrantLease { lease, ttl_ms: 9 }));
     let session = replica.open(1_000, 8);
     let [first, retry, other] = leases.map(|it| replica.write_as(session, 1, 0, lend("a", it)));
