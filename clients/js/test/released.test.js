@@ -1,7 +1,8 @@
-// A program written against version 0.8.0. It uses every name that the manual shows.
+// A program written against version 0.9.0. It uses every name that the manual shows.
 // Do not change it: whatever fails here also breaks users' programs.
 
 import assert from "node:assert/strict";
+import { tracingChannel } from "node:diagnostics_channel";
 import { existsSync } from "node:fs";
 import { after, before, test } from "node:test";
 
@@ -141,6 +142,7 @@ test("views and registrations", async () => {
   await changes.return();
   while (!view.get("services/a")) await view.changed({ signal });
   assert.deepEqual([view.size, [...view.entries()].length, view.revision], [1, 1, revision]);
+  assert.deepEqual(view.entries().map((entry) => entry.modRevision), [revision]);
   assert.ok(view.age >= 0);
   await view.close();
   const { value: first } = await db.scan({ prefix, limit: 1, keysOnly: true }).next();
@@ -163,7 +165,7 @@ test("elections and queues", async () => {
     assert.deepEqual([leader.text, (await election.leader()).text], ["you", "you"]);
     break;
   }
-  assert.equal((await election.candidates()).length, 1);
+  assert.deepEqual([(await election.candidates()).length, leading.isLost], [1, false]);
   await leading.release();
   const item = await queue.take({ wait: 0 });
   assert.deepEqual([succeeded, item.number, item.text, item.attempts], [true, number, "1", 1]);
@@ -174,6 +176,82 @@ test("elections and queues", async () => {
   await queue.put("fails");
   await (await queue.take()).release({ delay });
   assert.deepEqual(await queue.count(), { items: 2, taken: 2 });
+});
+
+test("the time that a key has left", async () => {
+  assert.deepEqual([await db.ttl("left", options), await db.touch("left", options)], [null, false]);
+  await db.put("left", "1");
+  assert.equal(await db.ttl("left"), Infinity);
+  assert.equal(await db.touch("left", { ttl: 600_000 }), true);
+  assert.ok((await db.ttl("left")) <= 600_000);
+  const ttl = 3_600_000;
+  await db.transaction(new Txn().put("left", "9", { ttl }).increment("left", 1, { ttl }));
+  assert.equal(await db.touch("left"), true);
+  assert.ok((await db.ttl("left")) > 600_000);
+});
+
+test("false conditions, and deletes without an end", async () => {
+  await db.put("~number", "9");
+  const txn = () => new Txn().ifValue("~number", 29, ">").delete("~number");
+  await assert.rejects(db.transaction(txn()), { name: "NotExecuted", code: "condition_failed" });
+  assert.equal((await db.transaction(txn().otherwise())).succeeded, false);
+  assert.equal(await db.deleteRange({ start: "~", toEnd: true }), 1);
+});
+
+test("pipelines and listed items", async () => {
+  const [orders, invoices] = [db.queue("orders", { retryDelay: 0 }), db.queue("invoices")];
+  await db.transaction(new Txn().enqueue("orders", "[1]"));
+  await (await orders.take()).releaseUntried();
+  await (await orders.take()).release({ error: new Error("out of stock") });
+  await using item = await orders.take();
+  assert.deepEqual([item.attempts, item.json()], [2, [1]]);
+  assert.match(item.lastError, /out of stock/);
+  const delay = 600_000;
+  await db.transaction(new Txn().acknowledge(item).enqueue("invoices", item.value, { delay }));
+  assert.deepEqual(await invoices.counts(options), { ready: 0, taken: 0, delayed: 1 });
+  const [listed] = await Array.fromAsync(invoices.items({ state: "delayed", ...options }));
+  assert.deepEqual([listed.state, listed.value, listed.text], ["delayed", bytes("[1]"), "[1]"]);
+  assert.deepEqual([listed.attempts, listed.lastError], [0, null]);
+  assert.ok(listed.due instanceof Date);
+  assert.equal(await invoices.cancel(listed.number, options), true);
+  assert.equal(await invoices.cancel(listed.number), false);
+});
+
+test("workers", async () => {
+  const tasks = db.queue("tasks");
+  await tasks.put("1");
+  const stop = new AbortController();
+  const handler = (item) => {
+    stop.abort();
+    return new Txn().put("handled", item.text);
+  };
+  await assert.rejects(tasks.work(handler, { signal: stop.signal }), { name: "AbortError" });
+  assert.equal((await db.get("handled")).text, "1");
+});
+
+test("the environment and traces", async (t) => {
+  process.env.QUORATE_ENDPOINTS = cluster.endpoints;
+  t.after(() => delete process.env.QUORATE_ENDPOINTS);
+  await using other = await connect();
+  const calls = [];
+  const handlers = { asyncEnd: (call) => calls.push(call) };
+  const channel = tracingChannel("quorate:call");
+  channel.subscribe(handlers);
+  await other.put("traced", "");
+  channel.unsubscribe(handlers);
+  const { outcome, code, attempts, duration } = calls.find((call) => call.operation === "put");
+  assert.deepEqual([outcome, code, attempts >= 1, duration > 0], ["done", undefined, true, true]);
+});
+
+test("a test cluster that requires tokens", async (t) => {
+  const secured = await startCluster({ tokens: true });
+  t.after(() => secured.stop());
+  const token = await secured.createToken("app", "--role", "writer", "--queue", "mail");
+  await using app = await connect(secured.endpoints, { token });
+  await app.queue("mail").put("1");
+  await assert.rejects(app.put("other", ""), { code: "permission_denied" });
+  await using admin = await connect(secured.endpoints, { token: secured.adminToken });
+  assert.ok((await admin.deleteRange({ all: true })) >= 1);
 });
 
 test("errors", async () => {

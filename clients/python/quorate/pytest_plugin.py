@@ -23,9 +23,3 @@ def quorate_cluster(_quorate_node: Cluster) -> Cluster:
     with sync.connect(_quorate_node.endpoints) as db:
         db.delete_range(all=True)
     return _quorate_node
-
-
-@pytest.fixture
-def quorate_empty_cluster(quorate_cluster: Cluster) -> Cluster:
-    """Return `quorate_cluster`."""
-    return quorate_cluster

@@ -1,4 +1,4 @@
-"""A program written against version 0.8.0. It uses every name that the manual shows.
+"""A program written against version 0.9.0. It uses every name that the manual shows.
 
 Do not change it: whatever fails here also breaks users' programs.
 """
@@ -6,8 +6,11 @@ Do not change it: whatever fails here also breaks users' programs.
 import asyncio
 import copy
 import dataclasses
+import logging
+import math
 import pickle
 import shutil
+from datetime import timedelta
 
 import pytest
 
@@ -19,6 +22,7 @@ NAMES = "Change Client Committed Compacted Entry Lease Lock Lost NotExecuted Quo
 
 def test_names():
     assert {*NAMES.split(), "Queue", "Unknown", "connect"} <= set(quorate.__all__)
+    assert {"CallReport", "Counts", "Item", "ListedItem"} <= set(quorate.__all__)
 
 
 def test_values():
@@ -29,6 +33,7 @@ def test_values():
     assert entry.json() == [1]
     change = Change(kind="put", entry=entry, revision=3, previous=None)
     assert change == Change("put", entry, 3)
+    assert change.kind == "put"
     assert change.key == b"k"
     assert change.value == b"[1]"
     assert dataclasses.astuple(Committed(succeeded=True, revision=3, results=[])) == (True, 3, [])
@@ -78,6 +83,20 @@ def every_operation(entry):
     )
 
 
+async def use_times_to_live(db, run):
+    assert await run(db.ttl(key="expires")) is None
+    assert await run(db.touch(key="expires")) is False
+    await run(db.put("expires", "1"))
+    assert await run(db.ttl("expires")) == math.inf
+    assert await run(db.touch("expires", ttl=timedelta(minutes=10))) is True
+    assert 0 < await run(db.ttl("expires")) <= 600
+    assert await run(
+        db.transaction(Txn().put("expires", 9, ttl=3600).increment("expires", ttl=3600))
+    )
+    assert await run(db.touch("expires")) is True
+    assert 600 < await run(db.ttl("expires")) <= 3600
+
+
 async def use_calls(db, run):
     """Use the methods that both clients have. `run` turns what they return into an awaitable."""
     revision = await run(db.put(key="k", value="1", lease=0))
@@ -103,6 +122,9 @@ async def use_calls(db, run):
     assert (paid.succeeded, paid.is_short, len(paid.results)) == (True, False, 1)
     assert (await run(db.spend("balance", 30))).is_short
     assert await run(db.delete("balance"))
+    await use_times_to_live(db, run)
+    assert await run(db.transaction(Txn().if_value("expires", 9, ">").if_value("expires", 11, "<")))
+    assert await run(db.delete_range(start="expires", to_end=True)) >= 1
     assert [(write.operation, write.key) for write in db.unresolved()] == []
     assert await run(db.call(name="ping", arguments={}, deadline=20)) == {}
     assert (await run(db.members()))[0]["role"] == "voter"
@@ -175,6 +197,7 @@ async def test_asyncio_leases_and_locks(endpoints):
             await taking
             assert not lock.is_lost
             await lock.release()
+            await lock.lost()
             assert await db.get(lock.key) is None
         assert await lock.try_acquire()
         await lock.release()
@@ -192,6 +215,7 @@ async def test_asyncio_views_and_registrations(endpoints):
         while not view.get("services/a"):
             await view.changed(wait=20)
         assert (list(view.entries()), view.revision) == ([b"services/a"], revision)
+        assert [entry.text for entry in view.entries().values()] == ["up"]
         assert view.age >= 0
         await view.close()
         async with db.follow("services/") as changes:
@@ -219,6 +243,76 @@ async def test_asyncio_elections_and_queues(endpoints):
         await queue.put("fails")
         await (await queue.try_take()).give_back(delay=600)
         assert await queue.count() == (2, 2)
+
+
+async def test_asyncio_pipelines_and_listed_items(endpoints):
+    async with quorate.connect(endpoints) as db:
+        orders, invoices = db.queue("orders", retry_delay=0), db.queue("invoices")
+        assert await db.transaction(Txn().enqueue(queue="orders", value="1"))
+        await (await orders.take()).give_back_untried()
+        await (await orders.take()).give_back(error=ValueError("out of stock"))
+        async with await orders.take() as item:
+            assert isinstance(item, quorate.Item)
+            assert item.attempts == 2
+            assert "out of stock" in item.last_error
+            txn = Txn().acknowledge(item=item).enqueue("invoices", item.value, delay=600)
+            assert await db.transaction(txn)
+        counts = await invoices.counts()
+        assert counts == (counts.ready, counts.taken, counts.delayed) == (0, 0, 1)
+        [listed] = [listed async for listed in invoices.items(state="delayed")]
+        assert (listed.state, listed.value, listed.text) == ("delayed", b"1", "1")
+        assert (listed.attempts, listed.last_error) == (0, None)
+        assert listed.due.tzinfo
+        assert await invoices.cancel(number=listed.number) is True
+        assert await invoices.cancel(listed.number) is False
+
+
+async def test_asyncio_worker(endpoints):
+    async def handle(item):
+        return Txn().put("handled", item.text)
+
+    async with quorate.connect(endpoints) as db, db.watch(key="handled") as changes:
+        await db.queue("tasks").put("1")
+        worker = asyncio.create_task(db.queue("tasks").work(handler=handle))
+        assert (await changes.next(wait=20)).value == b"1"
+        worker.cancel()
+        await asyncio.wait([worker])
+
+
+def test_blocking_worker_and_listed_items(endpoints):
+    def handle(item):
+        if item.text == "stop":
+            raise SystemExit
+        return Txn().enqueue("printed", item.text)
+
+    with sync.connect(endpoints) as db:
+        pages, printed = db.queue("pages"), db.queue("printed", retry_delay=0)
+        pages.put("1")
+        pages.put("stop")
+        with pytest.raises(SystemExit):
+            pages.work(handler=handle)
+        printed.take().give_back_untried()
+        printed.take().give_back(error="no paper")
+        [listed] = printed.items()
+        assert (listed.text, listed.attempts, listed.last_error) == ("1", 1, "no paper")
+        assert printed.cancel(listed.number)
+        assert printed.counts() == (0, 0, 0)
+
+
+def test_environment_traces_and_log(endpoints, monkeypatch, caplog):
+    monkeypatch.setenv("QUORATE_ENDPOINTS", endpoints)
+    reports = []
+    with sync.connect(on_call=reports.append) as db:
+        db.put("traced", "")
+        report = reports[-1]
+        assert isinstance(report, quorate.CallReport)
+        assert (report.operation, report.outcome, report.code) == ("put", "done", None)
+        assert report.attempts >= 1
+        assert report.duration > 0
+        db.queue("traced", max_attempts=1).put("")
+        with caplog.at_level(logging.WARNING, logger="quorate"):
+            db.queue("traced", max_attempts=1).take().give_back()
+    assert "quorate" in {record.name for record in caplog.records}
 
 
 def test_blocking_views_elections_and_queues(endpoints):
@@ -254,8 +348,18 @@ def test_blocking_client(endpoints):
     assert db.state == "closed"
 
 
-def test_testing(quorate_cluster, quorate_empty_cluster):
-    assert quorate_empty_cluster.endpoints == quorate_cluster.endpoints
+def test_a_cluster_that_requires_tokens():
+    with testing.Cluster(tokens=True) as cluster:
+        token = cluster.create_token("app", "--role", "writer", "--queue", "mail")
+        with sync.connect(cluster.endpoints, token=lambda: token) as db:
+            db.queue("mail").put("1")
+            with pytest.raises(quorate.NotExecuted, match="permission_denied"):
+                db.put("other", "")
+        with sync.connect(cluster.endpoints, token=cluster.admin_token) as db:
+            assert db.delete_range(all=True) >= 1
+
+
+def test_testing(quorate_cluster):
     assert isinstance(quorate_cluster, testing.Cluster)
     assert shutil.which(testing.binary())
     assert testing.PATIENCE > 0

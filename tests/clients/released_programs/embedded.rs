@@ -3,8 +3,8 @@
 use futures_util::Stream;
 use quorate_node::client::{
     Addresses, Backup, BackupError, Builder, Client, Conflict, Error as ClientError, Leader,
-    LeaseOp, MemberInfo, MemberLevel, NodeId, OTHER_CLUSTER_LOG, Op, PeerStatus, ReplaceError,
-    RoundTrip, Safety, StateHash, Status, Successor, Transferred,
+    LeaseOp, MemberInfo, MemberLevel, NodeId, OTHER_CLUSTER_LOG, Op, OtherStore, PeerStatus,
+    ReplaceError, RoundTrip, Safety, StateHash, Status, Successor, Transferred,
 };
 use quorate_node::{
     Condition, Config, Ended, Error, ErrorKind, Health, Leadership, LeadershipChanges,
@@ -113,6 +113,8 @@ async fn a_cluster_inside_the_program_and_its_status() {
     assert!(status.round_trips.iter().all(|RoundTrip { id, .. }| id.0 != status.node));
     assert!(status.peers.iter().all(|PeerStatus { id, .. }| *id != status.node));
     assert_eq!(status.conflicts.first().map(|Conflict { id, kind }| (id, kind)), None);
+    let other = status.other_stores.first();
+    assert_eq!(other.map(|OtherStore { id, peer, store }| (id, peer, store)), None);
     assert_eq!(status.successor.map(|Successor { id, wait_ms }| (id, wait_ms)), None);
     for node in nodes {
         node.stop().await;
@@ -207,4 +209,15 @@ async fn a_client_names_its_cluster_and_saves_backups() {
     assert_eq!(text(builder.connect().await.unwrap().get("a").await.unwrap().entry).unwrap(), "1");
     assert_eq!(OTHER_CLUSTER_LOG, "quorate_client::other_cluster");
     let _: fn(&Op) -> bool = |op| matches!(op, Op::Lease(LeaseOp::EndWhenEmpty(_)));
+}
+
+#[tokio::test]
+async fn a_node_of_a_test_requires_tokens() {
+    let node = Node::start(Config::temporary().unwrap()).await.unwrap();
+    let secret: String = node.require_tokens().await.unwrap();
+    let admin = node.client_builder().token(secret).connect().await.unwrap();
+    admin.put("a", "1").await.unwrap();
+    let refused = node.client_builder().start().unwrap().get("a").await.unwrap_err();
+    assert_eq!(advice(&refused), "ask for the right");
+    node.stop().await;
 }

@@ -1,4 +1,4 @@
-//! A program written against version 0.8.0 of `quorate-client`. It uses every name that the manual
+//! A program written against version 0.9.0 of `quorate-client`. It uses every name that the manual
 //! shows, and builds or matches every exhaustive type without `..` or `_`. Do not change it: whatever
 //! fails to compile or run here also breaks users' programs.
 
@@ -18,11 +18,12 @@ use quorate_client::{
     Append, Appended, Builder, Bytes, Client, Committed, Compare, CompareAndSwap, Connection,
     Consistency, Contender, Delete, DeleteRange, Deleted, DeletedRange, Election, Error, ErrorCode,
     Event, EventKind, Events, Expect, Failure, Following, Found, Get, Grant, Held, Increment,
-    Incremented, JsonError, KeyRange, KeyValue, LEASE_TTL, Leader, Leaders, Lease, LeaseInfo,
-    Limits, Lock, LockError, Lost, MemberInfo, Mode, Op, Outcomes, Pages, Pending, Present, Put,
-    Queue, Queued, Range, Read, Registration, Relation, Resolved, Resume, Role, Scan, Security,
-    Spent, Status, Store, Success, Swapped, Tagged, Taken, Target, Token, TokenHash, Tokens,
-    Transaction, Txn, View, Watch, Watched, Watching, Welcome, Written, expired,
+    Incremented, ItemState, JsonError, KeyRange, KeyValue, LEASE_TTL, Leader, Leaders, Lease,
+    LeaseInfo, Limits, Lock, LockError, Lost, MemberInfo, Mode, Op, Origin, Outcomes, Pages,
+    Pending, Present, Put, Queue, QueueCounts, QueueItem, QueueItems, Queued, Range, Read,
+    Registration, Relation, Resolved, Resource, ResourceKind, Resume, Role, Scan, Security, Spent,
+    Status, Store, Success, Swapped, Tagged, Taken, Target, Token, TokenHash, Tokens, Transaction,
+    Ttl, Txn, View, Watch, Watched, Watching, Welcome, Written, expired,
 };
 use quorate_harness::Cluster;
 
@@ -31,6 +32,7 @@ use crate::quorate;
 mod embedded;
 
 const SOON: Duration = quorate_harness::TIMEOUT;
+const HOUR: Duration = Duration::from_hours(1);
 
 /// How a program reacts to each kind of error.
 fn advice(error: &Error) -> &'static str {
@@ -386,7 +388,6 @@ async fn elections_and_queues() {
     assert_eq!(election.leader().await.unwrap().unwrap().value, "second");
     let _: &dyn Stream<Item = Option<Contender>> = &leaders;
     assert_eq!(election.candidates().await.unwrap().len(), 1);
-    // The changelog's upgrade step for a program that wants an item back at once.
     let queue: Queue = client.queue("mail").ttl(SOON).retry_delay(Duration::ZERO);
     assert!(queue.put("1").await.unwrap() < queue.put("2").await.unwrap());
     let taken: Taken = queue.take().await.unwrap();
@@ -688,5 +689,134 @@ async fn retries_in_queues_and_errors_of_the_program() -> Result<(), Box<dyn std
     let work = async |_: &Held| Ok::<u8, Box<dyn std::error::Error>>("7".parse()?);
     assert_eq!(client.lock("job").ttl(SOON).try_run(work).await?, 7);
     assert_eq!(client.election("boss").ttl(SOON).try_run("me", work).await?, 7);
+    Ok(())
+}
+
+#[tokio::test]
+async fn numbers_in_conditions_and_deletes_without_an_end() {
+    let cluster = cluster();
+    let client = connect(&cluster).await;
+    client.put("a", "9").await.unwrap();
+    let txn = Txn::new().if_number("a", Relation::Less, 50);
+    let txn = txn.when("a", Relation::Greater, Target::Number(-1)).put("b", "").put("c", "");
+    assert!(client.transaction(txn).await.unwrap().succeeded);
+    assert_eq!(client.delete_from("c").await.unwrap().deleted, 1);
+    let done = client.transaction(Txn::new().delete_from("b").get("a").get("b")).await.unwrap();
+    assert!(done.entry(1).is_some() && done.entry(2).is_none());
+    assert!(client.transaction(Txn::new().delete_everything()).await.unwrap().succeeded);
+    assert_eq!(value(&client, "a").await, None);
+}
+
+#[tokio::test]
+async fn a_view_reports_a_key_outside_its_range() {
+    let cluster = cluster();
+    let client = connect(&cluster).await;
+    client.put("a/1", "[1]").await.unwrap();
+    let view = client.view("a/");
+    view.ready().await.unwrap();
+    assert_eq!(text(view.try_get("a/1").unwrap()).unwrap(), "[1]");
+    assert_eq!(view.get_json("a/1").unwrap(), Some(vec![1]));
+    let outside: Result<Option<KeyValue>, Error> = view.try_get("b");
+    assert!(outside.is_err());
+}
+
+#[tokio::test]
+async fn the_time_that_a_key_has_left() {
+    let cluster = cluster();
+    let client = connect(&cluster).await;
+    let store = client.store();
+    let hours_left = async |key: &str| match store.ttl(key).await.unwrap().unwrap() {
+        Ttl::Forever => None,
+        Ttl::Left(time) => Some(time.as_secs().div_ceil(3_600)),
+    };
+    assert_eq!(store.ttl("a").await.unwrap(), None);
+    assert!(!store.touch("a").await.unwrap());
+    store.put("a", "1").await.unwrap();
+    assert_eq!(hours_left("a").await, None);
+    assert!(store.touch_with_ttl("a", HOUR / 2).await.unwrap() && store.touch("a").await.unwrap());
+    assert_eq!(hours_left("a").await, Some(1));
+
+    let time = HOUR * 3 / 2;
+    let txn = Txn::new().touch_with_ttl("a", time).put_with_ttl("b", "1", time);
+    assert!(store.transaction(txn.increment_with_ttl("c", 1, time)).await.unwrap().succeeded);
+    assert_eq!(client.increment_with_ttl("d", 2, time).await.unwrap().number, 2);
+    for key in ["a", "b", "c", "d"] {
+        assert_eq!(hours_left(key).await, Some(2));
+    }
+}
+
+#[tokio::test]
+async fn a_pipeline_of_queues() -> Result<(), LockError> {
+    let cluster = cluster();
+    let client = connect(&cluster).await;
+    let orders = client.queue("orders").ttl(SOON).retry_delay(Duration::ZERO);
+    let three = Txn::new().enqueue("orders", "1").enqueue(&orders, "2").enqueue(&orders, "3");
+    assert!(client.transaction(three).await?.succeeded);
+    orders.take().await?.give_back_untried().await?;
+    orders.take().await?.fail("out of stock").await?;
+    let first = orders.take().await?;
+    assert_eq!((first.number(), first.attempts()), (1, 2));
+    assert_eq!(first.last_error(), Some("out of stock"));
+    let second: Taken = first.acknowledge_and_take().await?.unwrap();
+    let hand_on = Txn::new().acknowledge(&second).enqueue_after("invoices", second.value(), HOUR);
+    assert!(client.transaction(hand_on).await?.succeeded);
+    assert_eq!(client.queue("invoices").counts().await?.delayed, 1);
+
+    let refused = orders.take().await?.acknowledge_with(Txn::new().if_exists("none")).await;
+    assert!(matches!(refused, Err(LockError::ConditionFailed)), "{refused:?}");
+    assert_eq!(orders.count().await?, (1, 0));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_program_looks_into_queues() -> Result<(), Error> {
+    let cluster = cluster();
+    let client = connect(&cluster).await;
+    let mails = client.queue("mails").ttl(SOON).max_attempts(1);
+    let failed = mails.put("bad").await?;
+    mails.take().await?.fail("no such user").await?;
+    let later = mails.put_after("later", HOUR).await?;
+    let QueueCounts { name, ready, taken, delayed, dead: _, ready_since_ms: _ } =
+        mails.counts().await?;
+    assert_eq!((name.as_str(), ready, taken, delayed), ("mails", 0, 0, 1));
+    let names: Vec<String> = client.queues("mail").await?.into_iter().map(|it| it.name).collect();
+    assert_eq!(names, ["mails", "mails/dead"]);
+
+    let listed: Vec<QueueItem> = mails.items().await?;
+    assert!(listed.len() == 1 && listed[0].state == ItemState::Delayed && listed[0].due_ms > 0);
+    assert!(mails.cancel(later).await? && !mails.cancel(later).await?);
+
+    let state = Some(ItemState::Ready);
+    let asked = QueueItems { queue: "mails/dead".into(), state, after: 0, limit: 1, values: true };
+    let QueueItem { number: _, state, attempts, due_ms: _, fence, lease, error, origin, value } =
+        client.queue_items(asked).await?.remove(0);
+    match state {
+        ItemState::Ready => assert_eq!((attempts, fence, lease), (0, 0, 0)),
+        ItemState::Taken | ItemState::Delayed | ItemState::Dead | ItemState::Removed => {
+            panic!("{state:?}")
+        }
+    }
+    assert_eq!((value, error.as_deref()), (Some(Bytes::from("bad")), Some("no such user")));
+    assert_eq!(origin, Some(Origin { queue: "mails".into(), number: failed, attempts: 1 }));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_token_gets_more_rights_and_a_new_secret() -> Result<(), Error> {
+    let cluster = cluster();
+    let client = connect(&cluster).await;
+    for (name, role) in [("monitor", Role::Monitor), ("backup", Role::Backup)] {
+        client.create_token(name, Grant { role, prefixes: vec![] }, None).await?;
+    }
+    let reader = Grant { role: Role::Reader, prefixes: vec!["a/".into()] };
+    let old = client.create_token("app", reader, None).await?;
+    client.grant_to_token("app", Some(Role::Writer), vec!["b/".into()]).await?;
+    let new: String = client.rotate_token("app", SOON, None).await?;
+    assert_ne!(new, old);
+    client.rotate_token_to("backup", [7; 32], Duration::ZERO, None).await?;
+    let app = client.tokens().await?.tokens.into_iter().find(|it| it.name == "app").unwrap();
+    assert_eq!(app.grant, Grant { role: Role::Writer, prefixes: vec!["a/".into(), "b/".into()] });
+    let kind: Option<ResourceKind> = Resource::parse(b"a/").map(|resource| resource.kind());
+    assert_eq!(kind, None);
     Ok(())
 }

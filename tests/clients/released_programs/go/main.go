@@ -1,4 +1,4 @@
-// A program written for the Go module of version 0.8.0. It uses every exported name, and must never
+// A program written for the Go module of version 0.9.0. It uses every exported name, and must never
 // be changed. .ci/go builds it with today's module. Its arguments are the address of a node, the
 // file of a token, and the address of an etcd.
 package main
