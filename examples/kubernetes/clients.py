@@ -6,7 +6,7 @@ import time
 from http import HTTPStatus
 from typing import NamedTuple
 
-from api import Api, Json, RequestError
+from api import Api, RequestError
 from machine import Machine
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -53,16 +53,13 @@ class Watcher(threading.Thread):
                 self.failures.append(f"the watch at {self.api.name}: {event['object']}")
                 self.has_expired = int(event["object"]["code"]) == HTTPStatus.GONE
                 return self.has_expired
-            self._version = int(event["object"]["metadata"]["resourceVersion"])
-            if self._record(self._version, event):
+            metadata = event["object"]["metadata"]
+            change = Change(event["type"], metadata["name"])
+            self._version = int(metadata["resourceVersion"])
+            self.events.append((self._version, change))
+            if change == LAST_CHANGE:
                 return True
         return False
-
-    def _record(self, version: int, event: Json) -> bool:
-        """Returns whether this is the last event."""
-        change = Change(event["type"], event["object"]["metadata"]["name"])
-        self.events.append((version, change))
-        return change == LAST_CHANGE
 
 
 class Writer(threading.Thread):

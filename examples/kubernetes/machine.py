@@ -120,10 +120,6 @@ class Machine:
         server = self._servers.get(name)
         return server.pid if server and server.poll() is None else None
 
-    def send_signal(self, name: str, number: int) -> None:
-        """Sends a signal to a server."""
-        self._servers[name].send_signal(number)
-
     def stop(self, name: str) -> None:
         """Sends SIGTERM to a server, and checks that it exits with 0."""
         self._servers[name].terminate()
@@ -133,13 +129,13 @@ class Machine:
         """From now on, it is no failure if this server exits by itself."""
         self._may_exit.add(name)
 
-    def wait_for_exit(self, name: str, expected: Sequence[int] = (0,)) -> None:
-        """Checks that a server exits with one of these codes."""
+    def wait_for_exit(self, name: str) -> None:
+        """Checks that a server exits with 0."""
         try:
             code = self._servers[name].wait(TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired as error:
             raise ExampleError(f"waited {TIMEOUT_SECONDS} s for {name} to stop") from error
-        if code not in expected:
+        if code != 0:
             raise self._exit_error(name)
         del self._servers[name]
 

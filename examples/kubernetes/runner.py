@@ -73,7 +73,7 @@ def run_and_report(steps: Steps, success: str, *, keep: bool) -> int:
         keep = keep or any(directory.glob("*.log"))
         return 1
     except Exception:
-        # A mistake in the script must not cost the logs of a long run.
+        # A mistake in the script must not cost the logs.
         keep = True
         raise
     finally:

@@ -8,7 +8,7 @@ from machine import Machine, find_quorate
 
 CONFIG = """\
 [cluster]
-name = "{name}"
+name = "kubernetes-example"
 
 [tls]
 mode = "require"
@@ -30,8 +30,6 @@ class Node:
 
     number: int
     api: Api
-    peer_port: int
-    binary: str
 
     @property
     def name(self) -> str:
@@ -50,57 +48,35 @@ class Node:
 class Store:
     """The cluster that holds Kubernetes' objects."""
 
-    def __init__(
-        self, machine: Machine, name: str = "kubernetes-example", binary: str | None = None
-    ) -> None:
-        """`binary` runs the nodes and makes their certificates, in place of the usual one."""
+    def __init__(self, machine: Machine) -> None:
         self._machine = machine
         self._quorate = find_quorate()
         self.ca = machine.directory / "certs" / "ca.pem"
         self.client_cert = machine.directory / "certs" / "client-kube.pem"
         self.client_key = machine.directory / "certs" / "client-kube.key"
-        self.settings = CONFIG.format(name=name)
-        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        binary = binary or self._quorate
-        self.nodes = [self.new_node(number, binary) for number in (1, 2, 3)]
-        self.write_config()
-        machine.run(binary, "certs", "init")
-        machine.run(binary, "certs", "node", "1", "2", "3")
-        machine.run(binary, "certs", "client", "kube")
-        self._tls.load_verify_locations(self.ca)
-        self._tls.load_cert_chain(self.client_cert, self.client_key)
-
-    def new_node(self, number: int, binary: str) -> Node:
-        """Chooses the ports of a node."""
-        api = Api(f"n{number}", next(self._machine.ports), self._tls)
-        return Node(number, api, next(self._machine.ports), binary)
-
-    def write_config(self) -> None:
-        """Writes `settings` and `nodes` in one step, because running nodes read the file."""
-        config = self.settings
-        for node in self.nodes:
-            config += NODE_CONFIG.format(
-                number=node.number, client=node.api.port, peer=node.peer_port
-            )
-        draft = self._machine.directory / "config.new"
-        draft.write_text(config)
-        draft.replace(self._machine.directory / "config.toml")
+        ports = {number: next(machine.ports) for number in (1, 2, 3)}
+        config = CONFIG
+        for number, port in ports.items():
+            config += NODE_CONFIG.format(number=number, client=port, peer=next(machine.ports))
+        (machine.directory / "config.toml").write_text(config)
+        machine.run(self._quorate, "certs", "init")
+        machine.run(self._quorate, "certs", "node", "1", "2", "3")
+        machine.run(self._quorate, "certs", "client", "kube")
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.load_verify_locations(self.ca)
+        tls.load_cert_chain(self.client_cert, self.client_key)
+        self.nodes = [Node(number, Api(f"n{number}", port, tls)) for number, port in ports.items()]
 
     def urls(self) -> list[str]:
         """Returns the client addresses."""
         return [node.api.url for node in self.nodes]
 
-    def launch(self, node: Node, *options: str) -> None:
-        """Starts a node, and does not wait for it."""
-        # The scratch folder may be in memory. An older binary does not know this key.
-        if node.binary == self._quorate:
-            options += ("--set", "storage.allow_tmpfs=true")
-        self._machine.start(node.name, [node.binary, "node", "--id", str(node.number), *options])
-
     def start(self, *nodes: Node) -> None:
         """Starts nodes, and waits until they are ready."""
         for node in nodes:
-            self.launch(node)
+            command = [self._quorate, "node", "--id", str(node.number)]
+            # The scratch folder may be in memory.
+            self._machine.start(node.name, [*command, "--set", "storage.allow_tmpfs=true"])
         self._machine.wait_for(
             "Quorate to be ready", lambda: all(node.api.answers("/readyz") for node in nodes)
         )
@@ -114,8 +90,8 @@ class Store:
     def limit(self, free_bytes: int) -> None:
         """Restarts the nodes with a quota that leaves this many bytes free."""
         size = int(self.leader().api.call("GET", "/v1/status")["size_bytes"])
-        self.settings += f"\n[storage]\nquota_bytes = {size + free_bytes}\n"
-        self.write_config()
+        with (self._machine.directory / "config.toml").open("a") as config:
+            config.write(f"\n[storage]\nquota_bytes = {size + free_bytes}\n")
         for node in self.nodes:
             self.restart(node)
 

@@ -1,1 +1,0 @@
-"""The parts of long_run.py."""
