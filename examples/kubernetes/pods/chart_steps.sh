@@ -45,7 +45,7 @@ make_quorates_images() {
 }
 
 install_the_released_chart() {
-    say "the released chart and image are installed"
+    say "the released chart and image are installed, and the cluster is open"
     use_namespace upgraded
     mkdir released
     git -C "$project" archive $released packaging | tar --extract --directory released
@@ -53,7 +53,7 @@ install_the_released_chart() {
     kubectl label node cp kubernetes.io/hostname- >/dev/null
     head -c 32 /dev/urandom | base64 >peer.secret
     kubectl create secret generic --from-file=peer.secret quorate >/dev/null
-    helm install ledger released/packaging/kubernetes/chart --set image=localhost/quorate:released,antiAffinity=required "${small[@]}"
+    helm install ledger released/packaging/kubernetes/chart --set image=localhost/quorate:released,open=true "${small[@]}"
     wait_for_pods
 }
 
@@ -61,9 +61,10 @@ upgrade_to_this_chart() {
     say "helm upgrade brings this chart and image"
     start_load client:7101
     kubectl get pvc >claims.before -o name
-    # The load has no token, so the chart wants to hear that the cluster stays open.
-    if helm upgrade ledger "$chart" --reuse-values --set image=$image; then return 1; fi
-    helm upgrade ledger "$chart" --reuse-values --set image=$image,open=true
+    # The load has no token, so an upgrade that forgets `open` must not close the cluster.
+    if helm upgrade ledger "$chart" --reset-values --set image=$image; then return 1; fi
+    grep 'may have programs without tokens' helm.log >/dev/null
+    helm upgrade ledger "$chart" --reuse-values --set image=$image
     wait_for_pods
     kubectl get pvc -o name | diff claims.before -
     # The operator's secret is still the one in use.

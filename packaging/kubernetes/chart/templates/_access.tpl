@@ -13,17 +13,12 @@ is closed only if its owner says so.
 {{- eq $chosen "true" }}
 {{- end }}
 
-{{- /* Without a record, only one whose owner has given the nodes their tokens counts as closed. */}}
+{{- /* An installation counts as closed only if its ConfigMap says so. Volumes may have outlived that record. */}}
 {{- define "quorate.mayBeOpen" -}}
-{{- $name := include "quorate.name" . }}
-{{- $kept := default dict (get .ConfigMaps (printf "%s-name" $name)) }}
-{{- $recorded := dig "data" "open" "" $kept }}
-{{- if $recorded }}
-  {{- if eq $recorded "true" }}yes{{ end }}
-{{- else if or $kept (and (not .Prefix) (include "quorate.isInstalled" .)) }}
-  {{- $files := dig "data" dict (lookup "v1" "Secret" .Release.Namespace $name) }}
-  {{- if not (and (hasKey $files "join.token") (or .Values.generateSecret (hasKey $files "admin.token"))) }}yes{{ end }}
-{{- end }}
+{{- $name := printf "%s-name" (include "quorate.name" .) }}
+{{- $kept := default dict (get .ConfigMaps $name) }}
+{{- $exists := or $kept (and (not .Prefix) (include "quorate.isInstalled" .)) }}
+{{- if and $exists (ne (dig "data" "open" "" $kept) "false") }}yes{{ end }}
 {{- end }}
 
 {{- /*
