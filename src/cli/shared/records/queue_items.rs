@@ -7,7 +7,7 @@ use super::{Each, Found, Record};
 use crate::cli::shared::output::Failed;
 use crate::cli::shared::wall_clock::now_ms;
 
-/// Whether a record is how clients of 0.8.0 delay an item: a claim that nobody renews.
+/// Whether a record is a delay as 0.8.0 stored it: a claim that nobody renews.
 pub(super) fn is_delay(record: &Record) -> bool {
     record.value == "delayed" && part_of(&record.key) == Some(QueuePart::Claim)
 }

@@ -248,7 +248,7 @@ impl Leases {
     }
 
     /// Gives every lease its full time to live again. A restore needs this, because it resets the
-    /// clock. Also clears `ends_when_empty`, as 0.8.0 does: all nodes must restore the same state.
+    /// clock. Also clears `ends_when_empty`, as 0.9.0 does: all nodes must restore the same state.
     pub(in crate::kv) fn restart_all(&mut self) {
         let numbers: Vec<LeaseId> = self.map.keys().copied().collect();
         self.queue.clear();

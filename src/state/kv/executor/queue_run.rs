@@ -186,7 +186,7 @@ impl<'a, 'r> QueueRun<'a, 'r> {
         }
         let op = Box::new(put(key.clone(), Bytes::new(), None));
         self.run.write_charged(WriteOp::Expiring { op, ttl_ms }, Charge::Exempt)?;
-        // The version counts the attempts, also for workers of 0.8.0.
+        // The version counts the attempts.
         let item = self.key(number, QueuePart::Item);
         let count = WriteOp::Update { key: item, value: None, lease: None, return_previous: false };
         let value = self.value(&stored)?;

@@ -101,7 +101,7 @@ impl<'a> StoredItems<'a> {
         }
         // Each claim has raised the version by one.
         let claims = entry.version.saturating_sub(1);
-        // A worker of 0.8.0 that gives an item back delays it by a claim, and leaves its version.
+        // Stored data needs this: 0.8.0 delayed an item by a claim, and left its version.
         let ended = if described.state == ItemState::Delayed { 0 } else { claims };
         let lost_claims = ended.saturating_sub((described.state == ItemState::Taken).into());
         let note: Option<Note> =
