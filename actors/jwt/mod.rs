@@ -17,6 +17,8 @@ mod key_file;
 mod public_key;
 mod refusal;
 mod rules;
+#[cfg(test)]
+mod tests;
 mod token;
 mod verifier;
 

@@ -1,12 +1,15 @@
-//! Tests of the limits that a CA puts on the certificates below it.
+//! Tests of the names in certificates, and of the limits that a CA puts on the certificates below it.
 
+use quorate_draw::both_ways;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType, date_time_ymd,
 };
 
 use super::CertificateDer;
+use super::certificate::{judge_member, judge_peer};
 use super::chain::{self, Usage};
+use super::rules::{Revoked, Rules};
 
 const EMAIL: u8 = 0x81;
 const DNS: u8 = 0x82;
@@ -97,48 +100,126 @@ fn a_ca_with_an_unsupported_critical_extension_is_named_with_true_advice() {
     }
 }
 
+/// Whether a certificate with this name passes below a CA with this constraint.
+fn passes(list: u8, form: u8, base: &[u8], name: &[u8]) -> Result<(), String> {
+    let mut family = family::<2>();
+    constrain(&mut family[0], list, &der(form, base), true);
+    extend(&mut family[1], &[2, 5, 29, 17], der(0x30, &der(form, name)), false);
+    verdict(&family, 0)
+}
+
+/// The labels of a name in small letters, or `None` if one is empty.
+fn labels(name: &str) -> Option<Vec<String>> {
+    name.split('.').map(|it| (!it.is_empty()).then(|| it.to_lowercase())).collect()
+}
+
+/// Whether a constraint lets a host pass. `None` if one of them is malformed.
+fn allows(list: u8, form: u8, base: &str, host: &str) -> Option<bool> {
+    let host = labels(host)?;
+    if base.is_empty() {
+        return Some(list == PERMITTED);
+    }
+    let only_subdomains = base.starts_with('.');
+    let base = labels(&base[usize::from(only_subdomains)..])?;
+    let Some(more) = host.len().checked_sub(base.len()) else { return Some(list == EXCLUDED) };
+    let is_deep_enough = more > 0 || !only_subdomains;
+    let could_be = host[more..].iter().zip(&base).all(|(own, base)| own == base || own == "*");
+    Some(match list {
+        EXCLUDED => !(is_deep_enough && could_be),
+        // For a URI or an email address, a base without a dot is one host.
+        _ if form != DNS && !only_subdomains => host == base,
+        _ => is_deep_enough && host.ends_with(&base),
+    })
+}
+
 #[test]
 fn a_name_passes_only_if_it_is_surely_permitted_and_surely_not_excluded() {
+    both_ways(220, |draw| {
+        let list = draw.pick(&[PERMITTED, EXCLUDED]);
+        let base =
+            draw.pick(&["corp.example", "corp.example", ".corp.example", "a.corp.example", ""]);
+        let base = if draw.flag() { base.to_owned() } else { draw.near_host(&[base]) };
+        let host =
+            draw.near_host(&["corp.example", "a.corp.example", "*.corp.example", "acorp.example"]);
+        let (form, name) = match draw.below(3) {
+            0 => (DNS, host.clone()),
+            1 => (URI, format!("spiffe://{host}{}", draw.pick(&["", ":1/app", "/corp.example"]))),
+            _ => (EMAIL, format!("app@{host}")),
+        };
+        let expected = allows(list, form, &base, &host) == Some(true);
+        let found = passes(list, form, base.as_bytes(), name.as_bytes());
+        assert_eq!(found.is_ok(), expected, "{list:x} {base} {name}: {found:?}");
+        expected
+    });
+}
+
+#[test]
+fn a_mailbox_is_compared_whole_and_a_name_without_a_clear_host_never_passes() {
     // Each row ends with the verdicts if the base is permitted, and if it is excluded.
-    for (form, base, name, passes) in [
-        (DNS, "corp.example", "a.CORP.example", [true, false]),
-        (DNS, "corp.example", "acorp.example", [false, true]),
-        (DNS, ".corp.example", "corp.example", [false, true]),
-        (DNS, "a.corp.example", "*.corp.example", [false, false]),
-        (DNS, "corp.example", "a.corp.example.", [false, false]),
-        (DNS, "", "corp.example", [true, false]),
-        (URI, "corp.example", "spiffe://corp.example:1/app", [true, false]),
-        (URI, ".corp.example", "spiffe://a.corp.example", [true, false]),
-        (URI, "corp.example", "spiffe://other.example/corp.example", [false, true]),
-        (URI, "corp.example", "spiffe://a.corp.example", [false, false]),
+    for (form, base, name, verdicts) in [
         (URI, "corp.example", "spiffe://corp.example:x@other.example", [false, false]),
         (URI, "corp.example", "urn:x://corp.example", [false, false]),
         (URI, "corp.example", "spiffe://10.0.0.1", [false, false]),
-        (EMAIL, "corp.example", "app@corp.example", [true, false]),
         (EMAIL, "app@corp.example", "app@CORP.example", [true, false]),
-        (EMAIL, "app@corp.example", "root@corp.example", [false, true]),
+        (EMAIL, "app@corp.example", "App@corp.example", [false, true]),
+        (EMAIL, "app@corp.example", "apps@corp.example", [false, true]),
+        (EMAIL, "app@corp.example", "app@a.corp.example", [false, true]),
         (EMAIL, "corp.example", "app@other.example@corp.example", [false, false]),
     ] {
-        for (list, passes) in [PERMITTED, EXCLUDED].into_iter().zip(passes) {
-            let mut family = family::<2>();
-            constrain(&mut family[0], list, &der(form, base.as_bytes()), true);
-            extend(&mut family[1], &[2, 5, 29, 17], der(0x30, &der(form, name.as_bytes())), false);
-            match passes {
-                true => assert_eq!(verdict(&family, 0), Ok(()), "{base} {name}"),
-                false => assert_refused(&family, &[name, "nameConstraints", "CN=0"]),
-            }
+        for (list, expected) in [PERMITTED, EXCLUDED].into_iter().zip(verdicts) {
+            let said = passes(list, form, base.as_bytes(), name.as_bytes()).err();
+            assert_eq!(said.is_none(), expected, "{base} {name}");
+            let words = [name, "nameConstraints", "CN=0"];
+            assert!(said.is_none_or(|said| words.iter().all(|it| said.contains(it))), "{name}");
         }
     }
 }
 
 #[test]
-fn an_address_must_be_in_a_permitted_network() {
-    for (address, passes) in [("10.1.2.3", true), ("11.1.2.3", false), ("a00::1", false)] {
-        let mut family = family::<2>();
-        constrain(&mut family[0], PERMITTED, &der(IP, &[10, 0, 0, 0, 255, 0, 0, 0]), true);
-        family[1].subject_alt_names = vec![SanType::IpAddress(address.parse().expect("valid"))];
-        assert_eq!(verdict(&family, 0).is_ok(), passes, "{address}");
-    }
+fn an_address_must_be_in_a_permitted_network_and_in_no_excluded_one() {
+    both_ways(100, |draw| {
+        let list = draw.pick(&[PERMITTED, EXCLUDED]);
+        let (network, host_bits) = (0x0a01_0203_u32, draw.pick(&[1, 8, 13, 24]));
+        let flipped = draw.around(host_bits);
+        let mut address = (network ^ (1_u32 << flipped)).to_be_bytes().to_vec();
+        address.resize(draw.pick(&[4, 4, 4, 16]), 0);
+        let base = [network, u32::MAX << host_bits].map(u32::to_be_bytes).concat();
+        let expected = (address.len() == 4 && flipped < host_bits) == (list == PERMITTED);
+        assert_eq!(passes(list, IP, &base, &address).is_ok(), expected, "{base:?} {address:?}");
+        expected
+    });
+}
+
+#[test]
+fn a_certificate_stands_only_for_the_hosts_the_member_and_the_common_name_that_it_has() {
+    let key = KeyPair::generate().expect("a key");
+    both_ways(450, |draw| {
+        let uri = draw.near_text(&["quorate://shop/node/1", "quorate://shop/node/12"]);
+        let hosts = ["db.corp.example", "*.pods.corp.example", "10.0.0.5"];
+        let mut params = CertificateParams::new(hosts.map(String::from)).expect("valid");
+        params.subject_alt_names.push(SanType::URI(uri.as_str().try_into().expect("ASCII")));
+        params.distinguished_name.push(DnType::CommonName, "app");
+        let chain = [CertificateDer::from(params.self_signed(&key).expect("signed"))];
+        assert_eq!(judge_member(&chain[0], "shop", 1).is_ok(), uri == "quorate://shop/node/1");
+
+        let name = draw.near_text(&["app"]);
+        let rules = Rules { names: vec!["other".into(), name.clone()], ..Rules::default() };
+        assert_eq!(rules.judge(&chain, &Revoked::new()).is_ok(), name == "app", "{name}");
+
+        let host = draw.near_host(&["db.corp.example", "a.pods.corp.example", "10.0.0.5"]);
+        let lower = host.strip_suffix('.').unwrap_or(&host).to_lowercase();
+        let is_label = |it: &str| {
+            !it.is_empty() && !it.contains(['.', '*']) && it.trim_matches('-').len() == it.len()
+        };
+        let is_named = host == "10.0.0.5"
+            || lower == "db.corp.example"
+            || lower.strip_suffix(".pods.corp.example").is_some_and(is_label);
+        let rules = Rules { hosts: vec!["other".into(), host.clone()], ..Rules::default() };
+        assert_eq!(rules.judge(&chain, &Revoked::new()).is_ok(), is_named, "{host}");
+        let is_peer = judge_peer(&chain[0], "other", 1, &[format!("{host}:7201")]).is_ok();
+        assert_eq!(is_peer, is_named, "{host}");
+        is_named
+    });
 }
 
 #[test]

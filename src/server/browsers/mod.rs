@@ -22,6 +22,8 @@ use actix_web::{Error, HttpResponse};
 
 pub(crate) mod hosts;
 pub(crate) mod origin;
+#[cfg(test)]
+mod tests;
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const DESTINATION: HeaderName = HeaderName::from_static("sec-fetch-dest");

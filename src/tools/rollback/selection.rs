@@ -111,18 +111,65 @@ impl Entries<'_> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_draw::{Draw, both_ways};
+
     use super::*;
+
+    /// Tries every way in which the stars could take bytes.
+    fn fits(pattern: &[u8], key: &[u8]) -> bool {
+        let takes = |rest, most: usize| (0..=most).any(|taken| fits(rest, &key[taken..]));
+        match pattern {
+            [] => key.is_empty(),
+            [b'*', b'*', rest @ ..] => takes(rest, key.len()),
+            [b'*', rest @ ..] => takes(rest, key.iter().take_while(|it| **it != b'/').count()),
+            [byte, rest @ ..] => key.first() == Some(byte) && fits(rest, &key[1..]),
+        }
+    }
+
+    /// A key that nearly fits a pattern.
+    fn key_near(draw: &mut Draw, pattern: &[u8]) -> Vec<u8> {
+        let filled = pattern.iter().flat_map(|byte| match byte {
+            b'*' => draw.pick(&[&b""[..], b"a", b"ab", b"/", b"\xff\n"]).to_vec(),
+            other => vec![*other],
+        });
+        let filled: Vec<u8> = filled.collect();
+        draw.near(filled)
+    }
 
     #[test]
     fn one_star_stays_within_a_folder_and_all_else_is_literal() {
+        both_ways(5_000, |draw| {
+            let text = |draw: &mut Draw, parts: &[&str]| {
+                Bytes::from(draw.list(1..=4, |it| it.pick(parts)).concat())
+            };
+            let prefixes = draw.list(0..=2, |it| text(it, &["a", "ab", "/", "*"]));
+            let patterns = draw.list(1..=2, |it| text(it, &["a", "b", "/", ".", "?", "*", "**"]));
+            let aim = draw.pick(&[&prefixes[..], &patterns].concat());
+            let key = key_near(draw, &aim);
+            let mut wanted = Wanted { prefixes, patterns };
+            let mut left = wanted.clone();
+            left.prefixes.retain(|it| !key.starts_with(it));
+            left.patterns.retain(|it| !fits(it, &key));
+            let is_wanted = left.shown() != wanted.shown();
+            let case = format!("{wanted:?} {}", escape(&key));
+            assert_eq!(wanted.has(&key), is_wanted, "{case}");
+
+            let covering = wanted.covering();
+            let reads = covering.iter().filter(|it| key.starts_with(it)).count();
+            assert!(
+                covering.is_sorted() && (usize::from(is_wanted)..=1).contains(&reads),
+                "{case}"
+            );
+            wanted.strike(&key);
+            assert_eq!(wanted.shown(), left.shown(), "{case}");
+            is_wanted
+        });
+    }
+
+    #[test]
+    fn only_the_keys_that_begin_like_a_pattern_are_read() {
         let patterns = vec!["/r/**/shop/*".into(), "/r/ns/a.b".into(), "x*".into()];
         let wanted = Wanted { prefixes: vec!["/r/z".into(), "p/".into()], patterns };
         assert_eq!(wanted.covering(), ["/r/", "p/", "x"]);
-        for key in [&b"/r/pods/shop/1"[..], b"/r/a/b/shop/\xff\n", b"/r/ns/a.b", b"x", b"p/q/r"] {
-            assert!(wanted.has(key), "{key:?}");
-        }
-        for key in ["/r/shop/other/1", "/r/pods/shop2/1", "/r/ns/axb", "/r/ns/a.bc", "x/y", "p"] {
-            assert!(!wanted.has(key.as_bytes()), "{key}");
-        }
     }
 }

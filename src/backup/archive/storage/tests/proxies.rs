@@ -1,8 +1,12 @@
 //! The choice of a proxy, and its errors. Only the mocks on loopback are contacted.
 
 use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use quorate_draw::{Draw, both_ways};
 
 use super::super::Storage;
+use super::super::aws_settings::Environment;
 use super::super::bucket::Bucket;
 use super::super::proxy::Proxy;
 use super::{EMPTY_LIST, KEYS, Mock, error, home};
@@ -27,28 +31,80 @@ fn the_scheme_of_the_url_chooses_the_variable() {
     }
 }
 
+/// Whether a server is reached without the proxy, if `item` is somewhere in `no_proxy`.
+fn is_direct(draw: &mut Draw, item: &str, server: &str) -> bool {
+    let (before, after) = draw.pick(&[("", ""), ("other.example,", ",,"), ("10.9.9.9, ", " b")]);
+    let variables = [("https_proxy", "a".to_owned()), ("NO_PROXY", [before, item, after].concat())];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value)).into();
+    let url = format!("https://{server}").parse().unwrap();
+    Proxy::for_url(&Environment { variables, home: None }, &url).unwrap().is_none()
+}
+
+/// The port of an item and that of a server, and whether they agree.
+fn ports(draw: &mut Draw) -> (&'static str, &'static str, bool) {
+    let of_item = draw.pick(&["", "", "", ":443", ":43", ":9000", ":900"]);
+    let of_server = draw.pick(&["", ":9000", ":9001", ":19000"]);
+    let agree = ["", if of_server.is_empty() { ":443" } else { of_server }].contains(&of_item);
+    (of_item, of_server, agree)
+}
+
 #[test]
-fn no_proxy_takes_domains_ports_and_networks() {
-    for (exceptions, server, is_direct) in [
-        ("*", "s3.corp.test", true),
-        ("other.test,CORP.test", "s3.corp.test", true),
-        (".corp.test", "corp.test", true),
-        ("*.corp.test", "s3.corp.test.", true),
-        ("corp.test,,", "s3.acorp.test", false),
-        ("corp.test:443", "s3.corp.test", true),
-        ("corp.test:9000", "s3.corp.test:9001", false),
-        ("10.0.0.1:9000", "10.0.0.1:9000", true),
-        ("0.0.1", "10.0.0.1", false),
-        ("10.0.0.0/8", "10.1.2.3", true),
-        ("10.0.0.0/16,10.1.2.3/33,::/0", "10.1.2.3", false),
-        ("::1", "[::1]:1", true),
-        ("[::1]:9000", "[::1]:9000", true),
-        ("fd00::/8", "[fd12::1]", true),
-    ] {
-        let variables = format!("https_proxy=a NO_PROXY={exceptions}");
-        let proxy = chosen(&variables, &format!("https://{server}")).unwrap();
-        assert_eq!(proxy.is_empty(), is_direct, "{exceptions} {server}");
-    }
+fn a_domain_in_no_proxy_covers_itself_and_its_subdomains() {
+    let labels = |name: &str| -> Vec<String> {
+        name.trim_matches('.').split('.').map(str::to_lowercase).collect()
+    };
+    both_ways(5_000, |draw| {
+        let domain =
+            draw.near_host(&["corp.test", ".corp.test", "*.corp.test", "s3.corp.test", "*"]);
+        let host = draw.near_host(&["corp.test", "s3.corp.test", "a.s3.corp.test"]);
+        let (port, own_port, agree) = ports(draw);
+        if host.trim_matches('.').is_empty() {
+            return false;
+        }
+        let wanted = labels(domain.strip_prefix("*.").unwrap_or(&domain));
+        let is_covered = agree && (domain == "*" || labels(&host).ends_with(&wanted));
+        let (item, server) = (domain + port, host + own_port);
+        assert_eq!(is_direct(draw, &item, &server), is_covered, "{item} {server}");
+        is_covered
+    });
+}
+
+#[test]
+fn an_address_in_no_proxy_covers_itself_and_a_network_its_addresses() {
+    let written = |bits: &[bool]| {
+        let number = bits.iter().fold(0_u128, |number, bit| (number << 1) | u128::from(*bit));
+        match u32::try_from(number).ok().filter(|_| bits.len() == 32) {
+            Some(short) => Ipv4Addr::from_bits(short).to_string(),
+            None => format!("[{}]", Ipv6Addr::from_bits(number)),
+        }
+    };
+    both_ways(3_000, |draw| {
+        let [width, own_width] = draw.pick(&[[32, 32], [32, 32], [128, 128], [128, 32], [32, 128]]);
+        let network = draw.list(width..=width, Draw::flag);
+        let length = draw.pick(&[0, 8, 17, width - 1, width, width + 1]);
+        let mut own = network.clone();
+        own.resize(own_width, false);
+        if let Some(bit) = own.get_mut((length + draw.below(3)).saturating_sub(1)) {
+            *bit = !*bit;
+        }
+        let (port, own_port, agree) = ports(draw);
+        let bare = written(&network).replace(['[', ']'], "");
+        let is_in = width == own_width && length <= width && own[..length] == network[..length];
+        let (item, is_covered) = match draw.below(4) {
+            0 => (written(&network) + port, agree && own == network),
+            1 => (bare, own == network),
+            _ => (format!("{bare}/{length}"), is_in),
+        };
+        let server = written(&own) + own_port;
+        assert_eq!(is_direct(draw, &item, &server), is_covered, "{item} {server}");
+        is_covered
+    });
+}
+
+#[test]
+fn an_address_is_not_a_domain_and_does_not_end_in_a_port() {
+    assert_eq!(chosen("https_proxy=a no_proxy=0.0.1", "https://10.0.0.1").unwrap(), "a");
+    assert_eq!(chosen("https_proxy=a no_proxy=::1", "https://[::1]:1").unwrap(), "");
 }
 
 #[test]
