@@ -20,6 +20,8 @@ mod duplicate_keys;
 mod large_answers;
 mod ranges;
 mod read_txn;
+#[cfg(test)]
+mod tests;
 mod txn_steps;
 mod value_size_margin;
 mod write_txn;
