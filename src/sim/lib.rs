@@ -38,10 +38,9 @@
 //!    `i01_election_safety.rs` is a short example.
 //! 2. In `invariants/mod.rs`, declare the module and add the type to [`invariants::all`].
 //! 3. If no [`facts::Fact`] has the data that you need, add one and report it from [`world`].
-//! 4. In `tests/invariants/`, test a sequence of facts that breaks the claim.
-//! 5. If the claim needs a rare situation, add that to [`coverage::Sometimes`] and count it with
+//! 4. If the claim needs a rare situation, add that to [`coverage::Sometimes`] and count it with
 //!    [`observer::Observer::sometimes`].
-//! 6. Plant a bug that breaks the claim, and run `sim --record NAME=CLAIM`.
+//! 5. Plant a bug that breaks the claim, and run `sim --record NAME=CLAIM`. This is the claim's test.
 //!
 //! # To add a planted bug
 //!

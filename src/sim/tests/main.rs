@@ -1,6 +1,5 @@
 //! The tests that run the simulator. As unit tests, they would have it compiled a second time.
 
-mod invariants;
 mod models;
 mod plans;
 mod runs;
