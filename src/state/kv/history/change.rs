@@ -118,6 +118,11 @@ impl KeyChange {
         &self.key
     }
 
+    /// The same key, in a form whose clones share a long key's memory.
+    pub(in crate::kv) fn shared_key(&self) -> &SmallBytes {
+        &self.key
+    }
+
     /// Whether the key was written or deleted.
     #[must_use]
     pub fn kind(&self) -> EventKind {

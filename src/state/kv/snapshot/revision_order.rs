@@ -6,6 +6,7 @@ use quorate_protocol::types::LeaseId;
 use crate::kv::copy::Version;
 use crate::kv::item::Item;
 use crate::kv::key_map::Slot;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::state_machine::StateMachine;
 use crate::kv::value::Value;
 
@@ -30,8 +31,9 @@ struct Listed {
 enum Source {
     /// The key still has this version. Most do, so this takes little memory.
     Current(Slot),
-    /// A key, and its item unless it was removed.
-    Other(Box<(Bytes, Option<Item>)>),
+    /// A key, and its item unless it was removed. Both share the history's memory, because nobody
+    /// is charged for a copy.
+    Other(Box<(SmallBytes, Option<Item>)>),
 }
 
 impl Versions {
@@ -49,11 +51,11 @@ impl Versions {
         let changes = || state.history().from(first);
         let replaced = changes().filter_map(|change| {
             let before = change.before().filter(|before| before.mod_revision < first)?;
-            Some(Listed::other(before.mod_revision, change.key(), Some(before)))
+            Some(Listed::other(before.mod_revision, change.shared_key(), Some(before)))
         });
         list.extend(replaced);
         list.sort_unstable_by_key(|listed| listed.revision);
-        list.extend(changes().map(|it| Listed::other(it.revision(), it.key(), it.after())));
+        list.extend(changes().map(|it| Listed::other(it.revision(), it.shared_key(), it.after())));
         // etcd takes its revision from its last change, or else from its last compaction.
         let has_last = list.last().map_or(1, |last| last.revision) == now;
         let compacted = if has_last { first.min(now) } else { now };
@@ -102,7 +104,7 @@ impl Versions {
                     self.state.data().map().at(*slot).expect("the state is unchanged");
                 (key.bytes(), Some(item))
             }
-            Source::Other(other) => (other.0.clone(), other.1.as_ref()),
+            Source::Other(other) => (other.0.bytes(), other.1.as_ref()),
         };
         let Some(item) = item else { return (Version::removal(key, listed.revision), None) };
         let Item { create_revision, mod_revision, version, .. } = *item;
@@ -113,8 +115,8 @@ impl Versions {
 }
 
 impl Listed {
-    fn other(revision: u64, key: &[u8], item: Option<&Item>) -> Self {
-        let source = Source::Other(Box::new((Bytes::copy_from_slice(key), item.cloned())));
+    fn other(revision: u64, key: &SmallBytes, item: Option<&Item>) -> Self {
+        let source = Source::Other(Box::new((key.clone(), item.cloned())));
         Self { revision, source }
     }
 }

@@ -101,6 +101,16 @@ fn etcd_gets_the_newest_changes_that_fit_and_the_versions_that_they_replaced() {
 }
 
 #[test]
+fn versions_copy_no_long_key_of_the_history() {
+    let key = "k".repeat(1_000);
+    let state = Replica::after([put(&key, "old"), put(&key, "new"), delete(&key)]).state;
+    let kept: Vec<_> = state.history().from(1).map(|change| change.key().as_ptr()).collect();
+    let versions = Versions::of(state.clone(), 9_000);
+    assert_eq!(versions.count(), 3);
+    assert!((0..3).all(|position| kept.contains(&versions.get(position).0.key.as_ptr())));
+}
+
+#[test]
 fn a_state_that_is_assembled_from_etcds_versions_has_their_keys_leases_and_history() {
     let version = |mod_revision| Version {
         key: bytes("a"),
