@@ -6,6 +6,7 @@
 //! Of the attempts under one `Idempotency-Key`, [only one may create the key](super::idempotency).
 
 use bytes::Bytes;
+use quorate_actors::budget::Turn;
 use quorate_actors::runtime::tasks;
 use quorate_etcd::messages::{
     CampaignResponse, KeyValue, LeaderKey, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest,
@@ -24,6 +25,8 @@ use crate::etcd::{kv, leases};
 
 /// The lifetime of the lease that is granted if the request names none, as in etcd.
 const LEASE_SECONDS: i64 = 60;
+/// A waiter whose writes are no longer than this needs no turn for them.
+const SHORT_WRITE_BYTES: usize = 4 << 10;
 
 type Reply = oneshot::Sender<Result<CampaignResponse, Error>>;
 
@@ -88,6 +91,7 @@ impl Waiter {
         open: &mut OpenStream,
         value: Option<&Bytes>,
     ) -> Result<CampaignResponse, Error> {
+        let writing = self.turn_to_write(value).await?;
         if let (0, Some(key)) =
             (self.contender.lease, self.keyed.as_ref().and_then(|it| it.idempotency))
         {
@@ -104,6 +108,7 @@ impl Waiter {
         if is_shared {
             self.publish(value).await?;
         }
+        drop(writing);
         let mut reply = self.reply.take().ok_or(Error::STOPPED)?;
         let turn = tokio::select! {
             turn = open.run(self.wait_for_turn()) => turn,
@@ -116,6 +121,16 @@ impl Waiter {
             header = self.publish(value).await?;
         }
         Ok(CampaignResponse { header, leader: Some(self.contender.clone()) })
+    }
+
+    /// A waiter has no slot, so thousands could write at once, ahead of all other clients. Long
+    /// writes therefore count as large requests. Each has the key twice: in a condition and in a step.
+    async fn turn_to_write(&self, value: Option<&Bytes>) -> Result<Option<Turn>, Error> {
+        let bytes = 2 * self.contender.name.len() + value.map_or(0, Bytes::len);
+        if bytes <= SHORT_WRITE_BYTES {
+            return Ok(None);
+        }
+        Ok(Some(self.call.client.take(&self.call.gateway().budgets.requests, bytes).await?))
     }
 
     /// Creates the key, or adds this call to its count. Returns whether the key existed.
@@ -239,7 +254,11 @@ impl Waiter {
     async fn leave(&self) {
         let left = match self.share {
             Share::None => Ok(()),
-            Share::Counted => self.take_back_count().await,
+            Share::Counted => {
+                // The key must go even if the turn is refused.
+                let _writing = self.turn_to_write(None).await;
+                self.take_back_count().await
+            }
             Share::Lease => {
                 let revoke = LeaseRevokeRequest { id: self.contender.lease };
                 leases::revoke(&self.call, revoke).await.map(drop)
