@@ -6,8 +6,12 @@
 //! same amount stays free. The connections of one token have [its
 //! share](quorate_state::fair_shares). Waiting tokens take turns, and so do the connections of each
 //! token.
+//!
+//! Many connections can still take everything, and keep it while their calls wait for something
+//! slow. So a call that waits *lends* its turn. Only a connection that holds nothing may borrow, so
+//! each connection adds at most one call to the total.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use quorate_state::fair_shares::{Shareholder, may_take};
 use tokio::sync::oneshot;
@@ -21,10 +25,31 @@ pub struct Owner {
     pub connection: u64,
 }
 
+/// What a caller was granted.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Grant {
+    /// This much of the total.
+    Part(usize),
+    /// One of the turns that are lent.
+    Loan,
+}
+
+impl Grant {
+    pub(super) fn amount(self) -> usize {
+        match self {
+            Self::Part(amount) => amount,
+            Self::Loan => 1,
+        }
+    }
+}
+
 /// Who holds how much, and who waits. A waiter receives a `T` when it is its turn.
 #[derive(Debug)]
 pub(super) struct Accounts<T> {
     free: usize,
+    /// How many turns are lent. A lender may go on before its borrower ends.
+    pub(super) lent: usize,
+    borrowers: HashSet<Owner>,
     waiting: usize,
     waiting_connections: usize,
     /// Each token's account, with its waiting connections.
@@ -42,32 +67,51 @@ struct Account<T> {
 
 /// The requested amount, and the channel that receives the turn.
 type Waiter<T> = (usize, oneshot::Sender<T>);
+/// The same, once the caller's wait is over.
+type Granted<T> = (Grant, oneshot::Sender<T>);
 
 impl<T> Accounts<T> {
     pub(super) fn of(total: usize) -> Self {
-        let (tokens, connections, turns) = Default::default();
-        Self { free: total, waiting: 0, waiting_connections: 0, tokens, connections, turns }
+        Self {
+            free: total,
+            lent: 0,
+            borrowers: HashSet::new(),
+            waiting: 0,
+            waiting_connections: 0,
+            tokens: HashMap::new(),
+            connections: HashMap::new(),
+            turns: VecDeque::new(),
+        }
     }
 
-    pub(super) fn take_now(&mut self, owner: Owner, amount: usize) -> bool {
+    pub(super) fn take_now(&mut self, owner: Owner, amount: usize) -> Option<Grant> {
         let waits =
             |it: &Account<Waiter<T>>| it.waiting.back().is_some_and(|(_, to)| !to.is_closed());
-        let is_next = !self.connections.get(&owner).is_some_and(waits);
-        let fits = is_next && self.token_has_room(owner.holder) && self.fits(owner, amount);
-        if fits {
-            self.hold(owner, amount);
+        if self.connections.get(&owner).is_some_and(waits) {
+            return None;
         }
-        fits
+        self.grant(owner, amount)
+    }
+
+    /// Grants a part of the total if the owner may have one, or else a loan.
+    fn grant(&mut self, owner: Owner, amount: usize) -> Option<Grant> {
+        let held = self.connections.get(&owner).map_or(0, |account| account.held);
+        let fits = held + amount <= self.free && (amount == 1 || 2 * amount <= self.free);
+        if fits && self.token_has_room(owner.holder) {
+            self.hold(owner, amount);
+            return Some(Grant::Part(amount));
+        }
+        let borrows = held == 0 && amount == 1 && self.has_loan() && self.borrowers.insert(owner);
+        borrows.then_some(Grant::Loan)
+    }
+
+    fn has_loan(&self) -> bool {
+        self.borrowers.len() < self.lent
     }
 
     fn token_has_room(&self, token: Shareholder) -> bool {
         let held = self.tokens.get(&token).map_or(0, |account| account.held);
         may_take(token, held as u64, self.free as u64)
-    }
-
-    fn fits(&self, owner: Owner, amount: usize) -> bool {
-        let held = self.connections.get(&owner).map_or(0, |account| account.held);
-        held + amount <= self.free && (amount == 1 || 2 * amount <= self.free)
     }
 
     fn hold(&mut self, owner: Owner, amount: usize) {
@@ -76,7 +120,11 @@ impl<T> Accounts<T> {
         self.connections.entry(owner).or_default().held += amount;
     }
 
-    pub(super) fn give_back(&mut self, owner: Owner, amount: usize) {
+    pub(super) fn give_back(&mut self, owner: Owner, grant: Grant) {
+        let Grant::Part(amount) = grant else {
+            self.borrowers.remove(&owner);
+            return;
+        };
         self.free += amount;
         self.tokens.entry(owner.holder).or_default().held -= amount;
         self.connections.entry(owner).or_default().held -= amount;
@@ -120,10 +168,11 @@ impl<T> Accounts<T> {
     }
 
     /// Finds the next waiting caller that may have its amount, and grants it.
-    pub(super) fn next_waiter(&mut self) -> Option<(Owner, Waiter<T>)> {
+    pub(super) fn next_waiter(&mut self) -> Option<(Owner, Granted<T>)> {
         for _ in 0..self.turns.len() {
             let token = self.turns.pop_front()?;
-            let found = if self.token_has_room(token) { self.next_of(token) } else { None };
+            let may_fit = self.token_has_room(token) || self.has_loan();
+            let found = if may_fit { self.next_of(token) } else { None };
             if self.tokens.get(&token).is_some_and(|account| !account.waiting.is_empty()) {
                 self.turns.push_back(token);
             }
@@ -134,7 +183,7 @@ impl<T> Accounts<T> {
         None
     }
 
-    fn next_of(&mut self, token: Shareholder) -> Option<(Owner, Waiter<T>)> {
+    fn next_of(&mut self, token: Shareholder) -> Option<(Owner, Granted<T>)> {
         for _ in 0..self.tokens.get(&token)?.waiting.len() {
             let connection = self.tokens.get_mut(&token)?.waiting.pop_front()?;
             let owner = Owner { holder: token, connection };
@@ -152,18 +201,14 @@ impl<T> Accounts<T> {
         None
     }
 
-    fn first_if_it_fits(&mut self, owner: Owner) -> Option<Waiter<T>> {
+    fn first_if_it_fits(&mut self, owner: Owner) -> Option<Granted<T>> {
         loop {
             let (amount, to) = self.connections.get(&owner)?.waiting.front()?;
-            let has_left = to.is_closed();
-            if !has_left && !self.fits(owner, *amount) {
-                return None;
-            }
-            let waiter = self.connections.get_mut(&owner)?.waiting.pop_front()?;
+            let grant = if to.is_closed() { None } else { Some(self.grant(owner, *amount)?) };
+            let (_, to) = self.connections.get_mut(&owner)?.waiting.pop_front()?;
             self.waiting -= 1;
-            if !has_left {
-                self.hold(owner, waiter.0);
-                return Some(waiter);
+            if let Some(grant) = grant {
+                return Some((grant, to));
             }
         }
     }

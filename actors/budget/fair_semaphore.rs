@@ -7,7 +7,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-use super::fair_queue::{Accounts, Owner};
+use super::fair_queue::{Accounts, Grant, Owner};
 use crate::runtime::logging::Repeated;
 
 /// An amount that all threads of a node share.
@@ -31,8 +31,13 @@ struct Inner {
 pub struct Turn {
     budget: Budget,
     owner: Owner,
-    amount: usize,
+    grant: Grant,
 }
+
+/// A turn is lent until this value is dropped.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Lending(Budget);
 
 impl Budget {
     /// Creates a budget of `total`, for which about `most_waiting` callers may wait.
@@ -44,8 +49,8 @@ impl Budget {
         Self(Arc::new(Inner { largest, most_waiting, setting, accounts, refusals }))
     }
 
-    fn turn(&self, owner: Owner, amount: usize) -> Turn {
-        Turn { budget: self.clone(), owner, amount }
+    fn turn(&self, owner: Owner, grant: Grant) -> Turn {
+        Turn { budget: self.clone(), owner, grant }
     }
 
     /// Waits for a turn. A large amount is capped at a quarter of the total, so that it always fits.
@@ -56,8 +61,8 @@ impl Budget {
         let amount = self.counted(amount);
         let turn = {
             let mut accounts = self.accounts();
-            if accounts.take_now(owner, amount) {
-                return Ok(self.turn(owner, amount));
+            if let Some(grant) = accounts.take_now(owner, amount) {
+                return Ok(self.turn(owner, grant));
             }
             accounts.join(owner, amount, self.0.most_waiting)
         };
@@ -67,8 +72,8 @@ impl Budget {
     /// A turn, if there is one without waiting.
     pub(crate) fn take_now(&self, owner: Owner, amount: usize) -> Option<Turn> {
         let amount = self.counted(amount);
-        let is_taken = self.accounts().take_now(owner, amount);
-        is_taken.then(|| self.turn(owner, amount))
+        let grant = self.accounts().take_now(owner, amount)?;
+        Some(self.turn(owner, grant))
     }
 
     fn counted(&self, amount: usize) -> usize {
@@ -116,23 +121,42 @@ impl Budget {
     fn accounts(&self) -> MutexGuard<'_, Accounts<Turn>> {
         self.0.accounts.lock()
     }
+
+    /// Passes on only the amount that has become available, which avoids a search through all waiters.
+    fn pass_on(&self, mut accounts: MutexGuard<'_, Accounts<Turn>>, mut amount: usize) {
+        let mut granted = Vec::new();
+        while amount > 0
+            && let Some((owner, (grant, to))) = accounts.next_waiter()
+        {
+            amount = amount.saturating_sub(grant.amount());
+            granted.push((to, self.turn(owner, grant)));
+        }
+        // Unlock first: a turn that nobody receives is dropped, and that takes the lock again.
+        drop(accounts);
+        granted.into_iter().for_each(|(to, turn)| drop(to.send(turn)));
+    }
+}
+
+impl Turn {
+    /// Lets a connection that holds nothing run one call, while this turn's call waits.
+    pub(crate) fn lend(&self) -> Lending {
+        let mut accounts = self.budget.accounts();
+        accounts.lent += 1;
+        self.budget.pass_on(accounts, 1);
+        Lending(self.budget.clone())
+    }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
         let mut accounts = self.budget.accounts();
-        accounts.give_back(self.owner, self.amount);
-        // Only the returned amount is passed on, which avoids a search through all waiters.
-        let mut granted = Vec::new();
-        let mut left = self.amount;
-        while left > 0
-            && let Some((owner, (amount, to))) = accounts.next_waiter()
-        {
-            left = left.saturating_sub(amount);
-            granted.push((to, self.budget.turn(owner, amount)));
-        }
-        // Unlock first: a turn that nobody receives is dropped, and that takes the lock again.
-        drop(accounts);
-        granted.into_iter().for_each(|(to, turn)| drop(to.send(turn)));
+        accounts.give_back(self.owner, self.grant);
+        self.budget.pass_on(accounts, self.grant.amount());
+    }
+}
+
+impl Drop for Lending {
+    fn drop(&mut self) {
+        self.0.accounts().lent -= 1;
     }
 }

@@ -19,6 +19,7 @@ mod tests;
 pub use answer_room::ROOM_INTERVAL;
 pub use connection_slots::{ConnectionSlot, ConnectionSlots, Kind};
 pub use fair_queue::Owner;
+pub(crate) use fair_semaphore::Lending;
 pub use fair_semaphore::{Budget, Turn};
 pub(crate) use list_turns::ROUND;
 pub use memory_pool::{

@@ -62,6 +62,29 @@ fn waiting_connections_take_turns() {
 }
 
 #[test]
+fn calls_that_wait_lend_their_turns_to_connections_that_hold_none() {
+    for token in [0, 7] {
+        let budget = Budget::new(16, 1_000, "a.setting");
+        let held: Vec<_> = (1..=8).flat_map(|it| all_it_gets(&budget, owner(token, it))).collect();
+        let mut greedy = ask(&budget, owner(token, 1), 1).err().unwrap();
+        let modest = ask(&budget, owner(token, 9), 1).err().unwrap();
+        let lent: Vec<_> = held.iter().take(2).map(Turn::lend).collect();
+        let borrowed = modest.now_or_never().unwrap().unwrap();
+        assert!((&mut greedy).now_or_never().is_none());
+        assert!(ask(&budget, owner(token, 9), 1).is_err(), "a connection borrows twice");
+        let other = all_it_gets(&budget, owner(token, 10));
+        assert_eq!(other.len(), 1);
+        let third = ask(&budget, owner(token, 11), 1).err().unwrap();
+        drop(borrowed);
+        drop(third.now_or_never().unwrap().unwrap());
+        drop(lent);
+        assert!(ask(&budget, owner(token, 12), 1).is_err(), "nothing is lent any more");
+        drop((held, greedy, other));
+        assert!(budget.is_unused());
+    }
+}
+
+#[test]
 fn a_full_queue_refuses_only_the_connection_that_has_filled_it() {
     let budget = Budget::new(1, 4, "a.setting");
     let _turn = ask(&budget, owner(0, 9), 1);

@@ -73,13 +73,18 @@ impl Client {
     }
 
     /// Awaits a turn of a budget, and records the waiting time if the turn is not granted at once.
+    /// The call's slot is lent meanwhile, so that a queue of slow calls holds up no other client.
     pub async fn waiting<T>(&self, turn: impl Future<Output = T>) -> T {
         let mut turn = pin!(turn);
         let mut wait = None;
+        let mut lending = None;
         std::future::poll_fn(|context| {
             let polled = turn.as_mut().poll(context);
             if let (Poll::Pending, None, Some(meter)) = (&polled, &wait, self.meter()) {
                 wait = Some(Wait { meter, began: Instant::now() });
+            }
+            if polled.is_pending() && lending.is_none() {
+                lending = self.permits.lend_slot();
             }
             polled
         })

@@ -11,7 +11,8 @@ use tokio::time::sleep;
 
 use super::Client;
 use crate::budget::{
-    Budget, Charge, LONG_WRITE_BYTES, Owner, Purpose, RecentWork, SMALL_REQUEST_BYTES, Turn,
+    Budget, Charge, LONG_WRITE_BYTES, Lending, Owner, Purpose, RecentWork, SMALL_REQUEST_BYTES,
+    Turn,
 };
 use crate::messages::reply::Outcome;
 
@@ -44,6 +45,11 @@ pub(super) struct Permits {
 }
 
 impl Permits {
+    /// Lends the slot, if the call has one. It waits for something that other calls may not need.
+    pub(super) fn lend_slot(&self) -> Option<Lending> {
+        self.slot.borrow().as_ref().map(Turn::lend)
+    }
+
     /// Gives the slot back while a call waits for room, and returns whether it has. A call can take
     /// its slot again only if it has no later turn, and may be refused.
     pub(super) fn release_for_wait(&self) -> bool {

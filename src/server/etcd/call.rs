@@ -7,6 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use prost::Message;
 use quorate_actors::gateway::{Client, Gateway};
+use quorate_actors::runtime::tasks;
 use quorate_etcd::messages::TxnRequest;
 use quorate_etcd::protobuf::most_elements;
 use quorate_etcd::{Code, Error};
@@ -21,6 +22,8 @@ use crate::http::idempotency::{IdempotencyKey, write_id};
 /// The memory of an element of a transaction, in all its forms: decoded, as a step, as a result and as
 /// a response. An operation is two elements, and a comparison one.
 const ELEMENT_BYTES: usize = 1 << 10;
+/// Longer JSON can take over a millisecond to decode, or to refuse.
+const SHORT_JSON_BYTES: usize = 32 << 10;
 
 /// One call or stream of a client. Clones share its slot.
 #[derive(Clone)]
@@ -69,12 +72,18 @@ impl Call {
     /// can become megabytes, so its elements are counted first, and it waits for their memory.
     pub(super) async fn decode<T>(&self, encoding: Encoding, request: Bytes) -> Result<T, Error>
     where
-        T: Message + DeserializeOwned + Default + 'static,
+        T: Message + DeserializeOwned + Default + Send + 'static,
     {
         let most = most_elements(self.gateway().limits.txn_ops);
         let is_transaction = TypeId::of::<T>() == TypeId::of::<TxnRequest>();
         let elements = if is_transaction { encoding.elements_of_txn(&request, most) } else { 0 };
         self.client.keep_decoded(request.len(), elements * ELEMENT_BYTES).await?;
+        if encoding == Encoding::Json && request.len() > SHORT_JSON_BYTES {
+            // This thread's other clients would wait for one such request of each connection.
+            let thread = self.client.take(&self.api.shared.decoders, 1).await?;
+            let decode = move || (encoding.decode_within(request, most), drop(thread)).0;
+            return tasks::spawn_blocking(decode).await.map_err(|_| Error::STOPPED)?;
+        }
         encoding.decode_within(request, most)
     }
 

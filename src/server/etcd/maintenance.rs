@@ -1,7 +1,5 @@
 //! The calls for operators that concern one node. They need no leader.
 
-use std::sync::Arc;
-
 use quorate_actors::runtime::tasks;
 use quorate_core::health::disables_node;
 use quorate_etcd::messages::{
@@ -87,7 +85,7 @@ pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashK
     if request.revision > call.gateway().revision().await?.cast_signed() {
         call.gateway().catch_up().await?;
     }
-    let turn = Arc::clone(&call.api.shared.hashing).acquire_owned().await;
+    let turn = call.client.take(&call.api.shared.hashing, 1).await?;
     let state = call.gateway().state().await?;
     let header = Some(call.header(state.revision()));
     let hashing = tasks::spawn_blocking(move || {

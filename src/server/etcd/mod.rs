@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_actors::budget::Budget;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::lifecycle::Actors;
 use quorate_actors::node_status::NodeStatus;
 use quorate_actors::runtime::sockets::websocket::Arriving;
 use quorate_actors::settings::Settings;
 use quorate_sync::Mutex;
-use tokio::sync::Semaphore;
 
 mod alarms;
 mod auth;
@@ -47,6 +47,9 @@ use call::Call;
 use credentials::Credentials;
 use encoding::Encoding;
 
+/// The most long JSON requests that are decoded at a time.
+const DECODERS: usize = 4;
+
 /// What the calls on one thread share.
 pub(crate) struct Api {
     gateway: Arc<Gateway>,
@@ -63,7 +66,9 @@ pub(crate) struct Shared {
     /// The member ids with which an operator has raised NOSPACE here: 0 or that of this node.
     raised_alarms: Mutex<BTreeSet<u64>>,
     /// Lets one hash be computed at a time, because each holds a copy of the state.
-    hashing: Arc<Semaphore>,
+    hashing: Budget,
+    /// The threads that decode long JSON requests.
+    decoders: Budget,
     passwords: auth::Hashing,
     health_watchers: grpc::health::Watchers,
     pub(crate) unfinished_calls: unfinished_calls::UnfinishedCalls,
@@ -84,7 +89,8 @@ impl Shared {
         Self {
             arriving,
             raised_alarms: Mutex::default(),
-            hashing: Arc::new(Semaphore::new(1)),
+            hashing: Budget::new(1, usize::MAX, "hashes of the keys"),
+            decoders: Budget::new(DECODERS, usize::MAX, "long JSON requests"),
             passwords: auth::Hashing::new(settings.room.table.total),
             health_watchers: grpc::health::Watchers::default(),
             unfinished_calls: unfinished_calls::UnfinishedCalls::default(),

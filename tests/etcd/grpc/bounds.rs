@@ -80,6 +80,23 @@ async fn unfinished_requests_hold_back_their_connections_large_requests_only() {
 }
 
 #[tokio::test]
+async fn calls_that_wait_for_a_turn_hold_up_no_other_connection() {
+    let cluster = start(1, &format!("{LITTLE_MEMORY}http_requests = 8\n"));
+    let modest = Grpc::at(cluster.endpoint(1)).await;
+    modest.put("b", 1).await.unwrap();
+    let request = framed(&entry("a", 1_400_000).encode_to_vec());
+    // Four of these requests fit. The others get all remaining slots, and wait for those four.
+    let mut unfinished = Vec::new();
+    for _ in 0..12 {
+        let greedy = Grpc::at(cluster.endpoint(1)).await;
+        let call = greedy.open(PUT).sending(request[..100].to_vec(), false);
+        unfinished.push((greedy, call));
+        // An unfinished request is given up only after 10 s.
+        modest.with("grpc-timeout", "8S").put("b", 1).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn unread_responses_hold_back_their_own_connection_only() {
     let cluster = start(1, SMALL_NODE);
     let other = Grpc::at(cluster.endpoint(1)).await;
