@@ -34,8 +34,9 @@ fn a_silent_member_has_the_saved_level_and_never_less_than_the_floor() {
         assert_eq!(status["levels"][2], json!({"id": 3, "level": assumed}));
     }
     let status = || cluster.quorate(&["status"]).out;
-    wait_until("a level that is held back", || status().contains("level 5, held back by node 3"));
-    assert!(status().contains("way back  closed"), "the store has used the newest level");
+    let held_back = format!("level {FLOOR}, held back by node 3");
+    wait_until("a level that is held back", || status().contains(&held_back));
+    assert!(status().contains("way back  unknown: no answer from node 3"));
     cluster.start_node(3);
     wait_until("a complete upgrade", || !cluster.quorate(&["status"]).out.contains("level"));
 }

@@ -93,7 +93,7 @@ fn on_copies(version: &str, name: &str, folder: &str) -> Cluster {
 }
 
 /// The number and the digest of all keys at a revision; 0 is the newest. They are read by gRPC,
-/// because an unoptimized node needs many seconds for so much JSON.
+/// because so much JSON takes many seconds.
 async fn digest(address: &str, revision: i64) -> Value {
     let node = Grpc::at(address).await;
     let call = node.start(RANGE, &RangeRequest { revision, ..all_keys() });

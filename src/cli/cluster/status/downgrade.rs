@@ -98,14 +98,14 @@ mod tests {
     fn downgrade(members: [(u64, Option<&Status>); 2], has_leader: bool) -> Value {
         let member = |(id, (level, report))| Member { id: NodeId(id), level: Some(level), report };
         let members: Vec<_> = (1..).zip(members).map(member).collect();
-        json!(Downgrade::for_members(&members, 6, has_leader))
+        json!(Downgrade::for_members(&members, 7, has_leader))
     }
 
     #[test]
     fn a_downgrade_is_open_to_a_version_only_while_a_member_runs_it() {
-        let old = (5, Some(&report("0.9.0", 5)));
-        let new = (6, Some(&report("0.10.0", 5)));
-        let has_newer_data = (6, Some(&report("0.10.0", 6)));
+        let old = (6, Some(&report("0.9.0", 6)));
+        let new = (7, Some(&report("0.10.0", 6)));
+        let has_newer_data = (7, Some(&report("0.10.0", 7)));
         let open = json!({"state": "open", "to": "0.9.0"});
         let closed = json!({"state": "closed"});
         let unknown = json!({"state": "unknown", "silent": [2]});
@@ -113,10 +113,10 @@ mod tests {
             ([old, old], &open),
             ([new, old], &open),
             ([new, new], &closed),
-            ([new, (6, None)], &closed),
+            ([new, (7, None)], &closed),
             ([has_newer_data, old], &closed),
-            ([new, (5, None)], &unknown),
-            ([old, (6, None)], &unknown),
+            ([new, (6, None)], &unknown),
+            ([old, (7, None)], &unknown),
         ] {
             assert_eq!(&downgrade(members, true), expected);
         }
@@ -126,12 +126,12 @@ mod tests {
     #[test]
     fn a_downgrade_is_not_open_while_a_member_has_a_hole_in_its_log() {
         let damaged =
-            Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..report("0.10.0", 5) };
+            Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..report("0.10.0", 6) };
         let beside = |level, version| {
-            downgrade([(level, Some(&report(version, 5))), (6, Some(&damaged))], true)
+            downgrade([(level, Some(&report(version, 6))), (7, Some(&damaged))], true)
         };
-        assert_eq!(beside(5, "0.9.0"), json!({"state": "unknown", "cannot_restart": [2]}));
-        assert_eq!(beside(6, "0.10.0"), json!({"state": "closed"}));
+        assert_eq!(beside(6, "0.9.0"), json!({"state": "unknown", "cannot_restart": [2]}));
+        assert_eq!(beside(7, "0.10.0"), json!({"state": "closed"}));
         let line = Downgrade::Endangered { cannot_restart: vec![NodeId(2)] }.line();
         assert!(line.starts_with("way back  unknown: node 2 may not come back"));
     }
