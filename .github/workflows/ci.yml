@@ -36,12 +36,10 @@ jobs:
       - name: Install the pinned toolchain
         run: rustup toolchain install
       - name: Run CI, as root for the tests that mount disks
-        env:
-          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
         run: |
           sudo env "PATH=$PATH" "CARGO_HOME=$HOME/.cargo" "RUSTUP_HOME=$HOME/.rustup" \
             GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory "GIT_CONFIG_VALUE_0=$PWD" \
-            "QUORATE_CI_BASE=$BASE" .ci/run
+            .ci/run
 
   platforms:
     if: github.event_name != 'schedule'

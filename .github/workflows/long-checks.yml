@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [macos, runtimes, pods, memory, search, coverage, actors, hunt, arm64]
+        step: [macos, pods, memory, search, coverage, actors, hunt, arm64]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:

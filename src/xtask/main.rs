@@ -1,6 +1,5 @@
 //! `cargo xtask`: the commands of Quorate's developers. [`steps`] lists what they run.
 
-mod due_steps;
 mod fuzz;
 mod mutants;
 mod prerequisites;
@@ -19,7 +18,7 @@ const USAGE: &str = "\
 Usage: cargo xtask COMMAND
 
   quick [NAME]                  the tests that start no node, or those with NAME in their name
-  ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
+  ci [OPTION] [STEP..]          all steps of CI, or the given ones
   release [OPTION] [STEP..]     check and build a release, or resume that on the same commit
   long-checks [OPTION] [STEP..] run the checks that take hours, or resume them on the same commit
   bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default) or operations
@@ -27,7 +26,6 @@ Usage: cargo xtask COMMAND
   mutants [OPTION..]            run or resume a round of bugs that cargo-mutants chooses
 
 Options of ci, release and long-checks:
-  --all                         also the steps that are not due; a release always runs them
   --list                        print the steps, and what is missing for each; run nothing
   --install                     install what is missing without asking
 
@@ -54,9 +52,9 @@ fn main() -> ExitCode {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let done = match words.as_slice() {
         ["quick", rest @ ..] => quick(rest),
-        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, Passed::Repeat),
-        ["release", rest @ ..] => resume(&steps::of_release(), rest),
-        ["long-checks", rest @ ..] => resume(&LONG_CHECKS.iter().collect::<Vec<_>>(), rest),
+        ["ci", rest @ ..] => run_steps(&CI.each_ref(), rest, Passed::Repeat),
+        ["release", rest @ ..] => run_steps(&steps::of_release(), rest, Passed::LeaveOut),
+        ["long-checks", rest @ ..] => run_steps(&LONG_CHECKS.each_ref(), rest, Passed::LeaveOut),
         ["bench", rest @ ..] => bench(rest),
         ["fuzz", rest @ ..] => fuzz::run(rest),
         ["mutants", rest @ ..] => mutants::run(rest),
@@ -91,13 +89,9 @@ fn bench(words: &[&str]) -> Result<(), String> {
     shell::cargo(&[&command, arguments].concat())
 }
 
-fn resume(steps: &[&'static Step], words: &[&str]) -> Result<(), String> {
-    run_steps(steps, &[words, &["--all"]].concat(), Passed::LeaveOut)
-}
-
 fn run_steps(all: &[&'static Step], words: &[&str], passed: Passed) -> Result<(), String> {
     let (options, names): (Vec<&str>, Vec<&str>) = words.iter().partition(|it| it.starts_with('-'));
-    if let Some(other) = options.iter().find(|it| !["--all", "--list", "--install"].contains(it)) {
+    if let Some(other) = options.iter().find(|it| !["--list", "--install"].contains(it)) {
         return Err(format!("{other:?} is not an option\n\n{USAGE}"));
     }
     let mut chosen = steps::choose(all, &names)?;
@@ -105,18 +99,12 @@ fn run_steps(all: &[&'static Step], words: &[&str], passed: Passed) -> Result<()
         run::list(&chosen);
         return Ok(());
     }
-    let is_thorough = options.contains(&"--all");
-    if !is_thorough && names.is_empty() {
-        due_steps::keep_due(&mut chosen);
-    }
-    // Without `--all`, a step may leave out tests that a release needs.
-    let progress = is_thorough.then(Progress::of_sources).transpose()?;
-    let resumes = passed == Passed::LeaveOut && names.is_empty();
-    if let Some(progress) = progress.as_ref().filter(|_| resumes) {
+    let progress = Progress::of_sources()?;
+    if passed == Passed::LeaveOut && names.is_empty() {
         for step in chosen.extract_if(.., |step| progress.has_passed(step.name)) {
             println!("{} is left out: it has passed on this commit", step.name);
         }
     }
     prerequisites::provide(&chosen, options.contains(&"--install"))?;
-    run::all(&chosen, progress.as_ref())
+    run::all(&chosen, Some(&progress))
 }

@@ -75,7 +75,7 @@ pub(crate) const CLIENT_TOOLS: Need = Need {
     probe: "cmp .ci/requirements.txt target/clients/requirements.txt; npm ls --prefix clients/js",
     remedy: Remedy::Run(
         "python3 -m venv target/clients; \
-         target/clients/bin/pip install --quiet --disable-pip-version-check -r .ci/requirements.txt; \
+         target/clients/bin/pip install --quiet --no-compile --disable-pip-version-check -r .ci/requirements.txt; \
          cp .ci/requirements.txt target/clients; \
          npm install --prefix clients/js --no-audit --no-fund --no-package-lock",
     ),

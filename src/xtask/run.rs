@@ -2,11 +2,10 @@
 
 use std::fs::File;
 use std::process::Stdio;
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use crate::progress::Progress;
-use crate::steps::{Step, Work};
+use crate::steps::{Lane, Step, Work};
 use crate::{prerequisites, shell};
 
 struct Finished {
@@ -33,51 +32,43 @@ pub(crate) fn all(steps: &[&'static Step], progress: Option<&Progress>) -> Resul
         if is_alone(group[0]) && finished.iter().any(|it| it.result.is_err()) {
             break;
         }
-        finished.extend(in_two_lanes(group, progress));
+        finished.extend(in_lanes(group, progress));
     }
     report(steps, &finished, began.elapsed())
 }
 
-/// Runs the steps that only compute beside the others, and waits for all.
-fn in_two_lanes(steps: &[&'static Step], progress: Option<&Progress>) -> Vec<Finished> {
+/// Runs each lane's steps in order, and the lanes beside each other. Only the main lane prints at
+/// once, so without a step of that lane, all steps run there.
+fn in_lanes(steps: &[&'static Step], progress: Option<&Progress>) -> Vec<Finished> {
+    let has_main = steps.iter().any(|step| step.work.lane() == Lane::Main);
+    let run = |lane: Lane| -> Vec<Finished> {
+        let lane_of = |step: &Step| if has_main { step.work.lane() } else { Lane::Main };
+        let own = steps.iter().filter(|step| lane_of(step) == lane);
+        own.map(|step| timed(step, lane, progress)).collect()
+    };
     std::thread::scope(|scope| {
-        let (queue, queued) = mpsc::channel();
-        let lane = scope.spawn(|| -> Vec<_> {
-            queued.into_iter().map(|step| timed(step, true, progress)).collect()
-        });
-        let mut finished = Vec::new();
-        for (position, step) in steps.iter().enumerate() {
-            let is_followed =
-                steps[position..].iter().any(|it| !matches!(it.work, Work::Beside(_)));
-            if matches!(step.work, Work::Beside(_)) && is_followed {
-                queue.send(*step).expect("the lane waits for steps");
-            } else {
-                finished.push(timed(step, false, progress));
-            }
-        }
-        drop(queue);
-        for beside in lane.join().expect("a step does not panic") {
-            println!("\n== {}, which ran beside other steps", beside.name);
-            print!(
-                "{}",
-                String::from_utf8_lossy(&std::fs::read(log_of(beside.name)).unwrap_or_default())
-            );
-            finished.push(beside);
+        let others = [Lane::Waiting, Lane::Idle].map(|lane| scope.spawn(move || run(lane)));
+        let mut finished = run(Lane::Main);
+        for step in others.into_iter().flat_map(|lane| lane.join().expect("a step does not panic"))
+        {
+            println!("\n== {}, which ran beside other steps", step.name);
+            let log = std::fs::read(log_of(step.name)).unwrap_or_default();
+            print!("{}", String::from_utf8_lossy(&log));
+            finished.push(step);
         }
         finished
     })
 }
 
-fn timed(step: &Step, is_beside: bool, progress: Option<&Progress>) -> Finished {
-    if !is_beside {
+fn timed(step: &Step, lane: Lane, progress: Option<&Progress>) -> Finished {
+    if lane == Lane::Main {
         println!("\n== {}: {}", step.name, step.summary);
     }
     let began = Instant::now();
     let run = || match step.work {
         Work::Function(function) => function(),
-        Work::Beside(line) if is_beside => logged(step.name, line),
-        Work::Line(line) | Work::Beside(line) | Work::Alone(line) => {
-            shell::finish(&mut shell::bash(line, false), line)
+        Work::Line(line) | Work::Waiting(line) | Work::Beside(line) | Work::Alone(line) => {
+            in_lane(step.name, line, lane)
         }
     };
     let result = progress.map_or_else(run, |progress| progress.record(step.name, run));
@@ -90,7 +81,14 @@ fn log_of(name: &str) -> std::path::PathBuf {
     shell::root().join("target").join(format!("{name}.log"))
 }
 
-fn logged(name: &str, line: &str) -> Result<(), String> {
+/// Runs a step's line, and prints its CPU time: the sum of those times is what limits a run.
+fn in_lane(name: &str, line: &str, lane: Lane) -> Result<(), String> {
+    let timed =
+        format!("TIMEFORMAT='-- CPU time of {name}: %0U s user, %0S s system'; time ({line})");
+    let mut command = shell::bash(&timed, lane == Lane::Idle);
+    if lane == Lane::Main {
+        return shell::finish(&mut command, line);
+    }
     let path = log_of(name);
     let open = || {
         std::fs::create_dir_all(shell::root().join("target"))?;
@@ -98,7 +96,7 @@ fn logged(name: &str, line: &str) -> Result<(), String> {
         Ok::<_, std::io::Error>((log.try_clone()?, log))
     };
     let (out, err) = open().map_err(|error| format!("{}: {error}", path.display()))?;
-    shell::finish(shell::bash(line, true).stdin(Stdio::null()).stdout(out).stderr(err), line)
+    shell::finish(command.stdin(Stdio::null()).stdout(out).stderr(err), line)
 }
 
 fn report(steps: &[&Step], finished: &[Finished], took: Duration) -> Result<(), String> {
@@ -146,18 +144,27 @@ mod tests {
     }
 
     #[test]
-    fn steps_share_the_machine_again_after_one_that_ran_alone() {
-        static CLEAR: Step = step("clear", Work::Alone("rm -f target/lanes.{began,ended}"));
-        static BESIDE: Step = step(
-            "lanes",
-            Work::Beside(
-                "timeout 60 sh -c 'until [ -e target/lanes.began ]; do sleep 0.01; done'; \
-                 touch target/lanes.ended",
-            ),
-        );
-        static NEXT: Step = step("next", Work::Line("mkdir -p target; touch target/lanes.began"));
-        static CHECK: Step = step("check", Work::Alone("rm target/lanes.{began,ended}"));
-        assert_eq!(all(&[&CLEAR, &BESIDE, &NEXT, &CHECK], None), Ok(()));
+    fn the_three_lanes_run_at_once_and_end_before_a_step_that_runs_alone() {
+        macro_rules! meeting {
+            ($name:literal) => {
+                concat!(
+                    "touch target/lanes/",
+                    $name,
+                    "; ",
+                    "timeout 60 sh -c 'until ls target/lanes/a target/lanes/b target/lanes/c; \
+                     do sleep 0.01; done' &>/dev/null; touch target/lanes/",
+                    $name,
+                    ".ended"
+                )
+            };
+        }
+        static CLEAR: Step =
+            step("clear", Work::Alone("rm -rf target/lanes; mkdir -p target/lanes"));
+        static IDLE: Step = step("lanes/idle", Work::Beside(meeting!("a")));
+        static WAITING: Step = step("lanes/waiting", Work::Waiting(meeting!("b")));
+        static MAIN: Step = step("main", Work::Line(meeting!("c")));
+        static CHECK: Step = step("check", Work::Alone("rm target/lanes/{a,b,c}.ended"));
+        assert_eq!(all(&[&CLEAR, &MAIN, &IDLE, &WAITING, &CHECK], None), Ok(()));
     }
 
     #[test]

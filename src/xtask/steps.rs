@@ -7,13 +7,33 @@ use crate::versions;
 pub(crate) enum Work {
     /// A line for bash, run in the project's root.
     Line(&'static str),
-    /// A line for bash that only computes. It runs in parallel with the next steps, which mostly
-    /// wait.
+    /// A line that mostly waits for nodes and timers. It runs beside the others.
+    Waiting(&'static str),
+    /// A line that only computes. It gets the CPU time that the others leave while they wait.
     Beside(&'static str),
     /// A line that has the machine to itself. It starts once all earlier steps have passed, also
     /// those that ran beside others.
     Alone(&'static str),
     Function(fn() -> Result<(), String>),
+}
+
+/// The steps of one lane run one after the other, and the lanes run beside each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Main,
+    Waiting,
+    /// It has the lowest priority.
+    Idle,
+}
+
+impl Work {
+    pub(crate) fn lane(&self) -> Lane {
+        match self {
+            Self::Line(_) | Self::Alone(_) | Self::Function(_) => Lane::Main,
+            Self::Waiting(_) => Lane::Waiting,
+            Self::Beside(_) => Lane::Idle,
+        }
+    }
 }
 
 pub(crate) struct Step {
@@ -23,7 +43,13 @@ pub(crate) struct Step {
     pub(crate) work: Work,
 }
 
-pub(crate) static CI: [Step; 12] = [
+pub(crate) static CI: [Step; 13] = [
+    Step {
+        name: "build",
+        summary: "the one build that all steps use, and the last release",
+        needs: &[prerequisites::C],
+        work: Work::Alone(".ci/build"),
+    },
     Step {
         name: "lint",
         summary: "rustfmt, clippy, rustdoc, and the linter and types of the web UI",
@@ -33,13 +59,13 @@ pub(crate) static CI: [Step; 12] = [
             prerequisites::NODE,
             prerequisites::PAGE_TOOLS,
         ],
-        work: Work::Line(".ci/lint"),
+        work: Work::Beside(".ci/lint"),
     },
     Step {
         name: "audit",
         summary: "licences, duplicates and sources of the dependencies; the workflows",
         needs: &[prerequisites::MICROMAMBA, prerequisites::AUDIT_TOOLS],
-        work: Work::Line(
+        work: Work::Waiting(
             "PATH=target/audit/bin:$PATH; actionlint; cargo-deny --locked check bans licenses sources",
         ),
     },
@@ -53,7 +79,7 @@ pub(crate) static CI: [Step; 12] = [
             prerequisites::MICROMAMBA,
             prerequisites::BOOK_TOOLS,
         ],
-        work: Work::Line(".ci/book"),
+        work: Work::Waiting(".ci/book"),
     },
     Step {
         name: "test",
@@ -61,7 +87,29 @@ pub(crate) static CI: [Step; 12] = [
         needs: &[prerequisites::C],
         work: Work::Line(".ci/timed test cargo test --no-fail-fast"),
     },
-    SLOW,
+    Step {
+        name: "slow",
+        summary: "the tests that `cargo test` skips: slow ones, and those that need root or a tool",
+        needs: &[
+            prerequisites::ROOT,
+            prerequisites::C,
+            prerequisites::NEXTEST,
+            prerequisites::NODE,
+            prerequisites::PYTHON,
+            prerequisites::CLIENT_TOOLS,
+            prerequisites::CHROMIUM,
+            prerequisites::FIREFOX,
+            prerequisites::PROMTOOL,
+            prerequisites::PROXIES,
+            prerequisites::JAVA,
+            prerequisites::ETCD,
+            prerequisites::CFSSL,
+            prerequisites::SYSTEM_TOOLS,
+            prerequisites::MICROMAMBA,
+            prerequisites::ARCHIVE_TOOLS,
+        ],
+        work: Work::Line(".ci/slow"),
+    },
     Step {
         name: "simulate",
         summary: "1,000 seeds of the simulator, and the budget of each small simulation",
@@ -83,13 +131,13 @@ pub(crate) static CI: [Step; 12] = [
             prerequisites::PYTHON,
             prerequisites::CLIENT_TOOLS,
         ],
-        work: Work::Line(".ci/clients"),
+        work: Work::Waiting(".ci/clients"),
     },
     Step {
         name: "go",
         summary: "gofmt, go vet, and the tests and the example of the Go module",
         needs: &[prerequisites::C, prerequisites::ETCD],
-        work: Work::Line(".ci/go"),
+        work: Work::Waiting(".ci/go"),
     },
     Step {
         name: "examples",
@@ -103,7 +151,7 @@ pub(crate) static CI: [Step; 12] = [
             prerequisites::ETCD,
             prerequisites::PATRONI,
         ],
-        work: Work::Line(".ci/examples"),
+        work: Work::Waiting(".ci/examples"),
     },
     Step {
         name: "kubernetes",
@@ -120,42 +168,15 @@ pub(crate) static CI: [Step; 12] = [
             prerequisites::MICROMAMBA,
             prerequisites::KUBERNETES,
         ],
-        work: Work::Line(".ci/kubernetes"),
+        work: Work::Waiting(".ci/kubernetes"),
     },
     Step {
         name: "packages",
         summary: "the crates, the files of a release and the image, from a debug build: installed and used",
         needs: PACKAGING,
-        work: Work::Line(".ci/packages"),
+        work: Work::Waiting(".ci/packages"),
     },
 ];
-
-const SLOW: Step = Step {
-    name: "slow",
-    summary: "the tests that `cargo test` skips: slow ones, and those that need root or a tool",
-    needs: &[
-        prerequisites::ROOT,
-        prerequisites::C,
-        prerequisites::NEXTEST,
-        prerequisites::NODE,
-        prerequisites::PYTHON,
-        prerequisites::CLIENT_TOOLS,
-        prerequisites::CHROMIUM,
-        prerequisites::FIREFOX,
-        prerequisites::PROMTOOL,
-        prerequisites::PROXIES,
-        prerequisites::JAVA,
-        prerequisites::ETCD,
-        prerequisites::CFSSL,
-        prerequisites::SYSTEM_TOOLS,
-        prerequisites::MICROMAMBA,
-        prerequisites::ARCHIVE_TOOLS,
-    ],
-    work: Work::Line(".ci/slow"),
-};
-
-/// Runs instead of `slow` when only what is [due](crate::due_steps) runs.
-pub(crate) static SLOW_IN_TURNS: Step = Step { work: Work::Line(".ci/slow --in-turns"), ..SLOW };
 
 /// A debug build does without the release's tools.
 const PACKAGING: &[Need] = PACKAGING_A_RELEASE.split_last().expect("it is not empty").1;
@@ -220,10 +241,7 @@ static AFTER_CI: [Step; 3] = [
             prerequisites::KUBERNETES,
             prerequisites::DNS,
         ],
-        work: Work::Line(
-            "cargo build --quiet; tests/released/build; \
-             examples/kubernetes/pods/run-chart target/debug/quorate",
-        ),
+        work: Work::Line(".ci/build; examples/kubernetes/pods/run-chart target/debug/quorate"),
     },
     Step {
         name: "costs",
@@ -240,47 +258,26 @@ static AFTER_CI: [Step; 3] = [
         name: "files",
         summary: "the packages of the server and the clients, and their checksums, in target/files",
         needs: PACKAGING_A_RELEASE,
-        work: Work::Alone("packaging/build dist target/files; packaging/test target/files"),
+        work: Work::Alone("packaging/build dist target/files; packaging/test dist target/files"),
     },
 ];
 
 /// The steps of a release, in their order.
 ///
-/// Each of its two optimized builds ends with a long link on one core. So each runs beside one half
-/// of CI, in the CPU time that the tests leave while they wait.
+/// Each of its two optimized builds ends with a long link on one core. So the first runs beside CI,
+/// and the second beside `chart`, in the CPU time that those leave while they wait.
 pub(crate) fn of_release() -> Vec<&'static Step> {
-    let first_beside = CI.iter().position(|step| matches!(step.work, Work::Beside(_)));
-    let (first_half, second_half) = CI.split_at(first_beside.unwrap_or(CI.len()));
-    let steps = [&VERSIONS, &INSTRUMENT].into_iter().chain(first_half);
-    steps.chain([&TRAIN, &BINARY]).chain(second_half).chain(&AFTER_CI).collect()
+    let steps = [&VERSIONS].into_iter().chain(&CI);
+    steps.chain([&INSTRUMENT, &TRAIN, &BINARY]).chain(&AFTER_CI).collect()
 }
 
 /// The checks that take too long for a release.
-pub(crate) static LONG_CHECKS: [Step; 9] = [
+pub(crate) static LONG_CHECKS: [Step; 8] = [
     Step {
         name: "macos",
         summary: "the Rust code and its tests pass the type check for macOS",
         needs: &[prerequisites::C, prerequisites::MACOS_TARGET],
         work: Work::Alone(".ci/macos"),
-    },
-    Step {
-        name: "runtimes",
-        summary: "the clients on all their runtimes, and all applications; in CI they take turns",
-        needs: &[
-            prerequisites::C,
-            prerequisites::CLIPPY,
-            prerequisites::NEXTEST,
-            prerequisites::NODE,
-            prerequisites::PYTHON,
-            prerequisites::CLIENT_TOOLS,
-            prerequisites::CHROMIUM,
-            prerequisites::MICROMAMBA,
-        ],
-        work: Work::Alone(
-            "QUORATE_RUNTIMES=all PATH=$PWD/target/clients/bin:$PATH \
-             cargo nextest run --run-ignored only clients::runtimes::; \
-             QUORATE_APPLICATIONS=all .ci/applications",
-        ),
     },
     Step {
         name: "pods",

@@ -1,7 +1,6 @@
 //! Runs all scenarios on the further runtimes that each client supports.
 //!
-//! A client's runtimes take turns, one for each commit. `QUORATE_RUNTIMES` chooses others: `all`,
-//! or names with commas between them.
+//! `QUORATE_RUNTIMES` chooses some of them, by names with commas between them.
 
 use std::process::{Command, Stdio};
 
@@ -46,22 +45,18 @@ impl Runtimes {
         }
     }
 
-    fn due(self) -> Vec<String> {
+    fn chosen(self) -> Vec<String> {
         let mut names = self.names();
-        match std::env::var("QUORATE_RUNTIMES").unwrap_or_default().as_str() {
-            "all" => {}
-            "" => names = vec![names[commits() % names.len()].clone()],
-            wishes => {
-                let wishes: Vec<&str> = wishes.split(',').map(str::trim).collect();
-                wishes.iter().for_each(|wish| assert_known(wish));
-                names.retain(|name| wishes.contains(&name.as_str()));
-            }
+        if let Ok(wishes) = std::env::var("QUORATE_RUNTIMES") {
+            let wishes: Vec<&str> = wishes.split(',').map(str::trim).collect();
+            wishes.iter().for_each(|wish| assert_known(wish));
+            names.retain(|name| wishes.contains(&name.as_str()));
         }
         names
     }
 
     async fn play(self) {
-        for name in self.due() {
+        for name in self.chosen() {
             println!("== {name}");
             self.install(&name);
             let driver = || self.driver(&name);
@@ -92,14 +87,6 @@ fn output(mut command: Command) -> String {
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{command:?} ended with {}: {text}", output.status);
     text
-}
-
-/// The number of commits, or 0 in a copy without git's history.
-fn commits() -> usize {
-    let mut git = Command::new("git");
-    let output = git.current_dir(clients()).args(["rev-list", "--count", "HEAD"]).output();
-    let count = output.ok().and_then(|it| String::from_utf8(it.stdout).ok()?.trim().parse().ok());
-    count.unwrap_or(0)
 }
 
 #[tokio::test]
