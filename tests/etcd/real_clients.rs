@@ -226,7 +226,8 @@ async fn etcdctl_manages_members_snapshots_and_users() {
     let etcdctl = Etcdctl::of(&cluster);
     let leader = cluster.leader().await;
     let successor = leader % 3 + 1;
-    Etcdctl::at(cluster.endpoint(leader)).ok(&format!("move-leader 100000000000000{successor}"));
+    Etcdctl::at(cluster.endpoint(leader))
+        .ok(&format!("move-leader 1000000{successor}0000000{successor}"));
     assert_eq!(cluster.leader().await, successor);
     etcdctl.ok("endpoint health --cluster");
     let statuses = etcdctl.json("endpoint status --cluster");
@@ -238,7 +239,7 @@ async fn etcdctl_manages_members_snapshots_and_users() {
     let members = || at_leader.json("member list")["members"].as_array().unwrap().len();
     at_leader.ok(&format!("member add n4 --learner --peer-urls http://{}", free_addresses(1)[0]));
     assert_eq!(members(), 4);
-    at_leader.ok("member remove 1000000000000004");
+    at_leader.ok("member remove 1000000400000004");
     assert_eq!(members(), 3);
 
     etcdctl.ok("put saved by-etcdctl");

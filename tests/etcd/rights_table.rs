@@ -45,7 +45,7 @@ const OWN_LEASE: u64 = 7;
 /// A lease with a key that only tokens for all keys cover.
 const FOREIGN_LEASE: u64 = 8;
 /// A valid id that no lease or member has, so that permitted calls change nothing.
-const UNKNOWN: u64 = (1 << 60) + 99;
+const UNKNOWN: u64 = 1 << 60 | 99 << 32 | 99;
 
 fn on_key(mut request: Value) -> Value {
     request["key"] = b64("app/a").into();

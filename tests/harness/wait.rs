@@ -37,5 +37,5 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 
 /// A look often opens connections or starts a process, so a long wait looks less often.
 fn pause_after(waited: Duration) -> Duration {
-    (waited / 4).clamp(Duration::from_millis(5), Duration::from_millis(150))
+    (waited / 4).clamp(Duration::from_millis(5), Duration::from_millis(150)).max(waited / 20)
 }

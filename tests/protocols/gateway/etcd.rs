@@ -51,7 +51,7 @@ impl Etcd {
             Request::RevokeLease => ("/lease/revoke", json!({"ID": self.own.lease})),
             Request::Watch => ("/watch", json!({"create_request": {"key": key}})),
             Request::Operate => {
-                ("/cluster/member/promote", json!({"ID": (1_u64 << 60 | 1).to_string()}))
+                ("/cluster/member/promote", json!({"ID": (1_u64 << 60 | 1 << 32 | 1).to_string()}))
             }
             Request::NextEvent => return Ok(None),
         }))
