@@ -1,4 +1,4 @@
-//! Client histories, and two checkers for their linearizability.
+//! Client histories, and the checks of their linearizability.
 //!
 //! A history is a list of [`Operation`]s, in any order, timed by one clock. It is linearizable
 //! (Herlihy and Wing 1990) if each operation can be assigned an instant between its call and its
@@ -7,15 +7,14 @@
 //! ```text
 //!           ┌── reported_order::check ─────────── verifies the order of the servers' log indexes
 //! history ──┼── reported_order::check_with_log ── the same, but exact: it knows all executed writes
-//!           ├── reported_order::check_with_changes  exact too, by the revisions that a watch delivered
-//!           └── wgl::check ─────────────── searches for any valid order, ignoring indexes
+//!           └── reported_order::check_with_changes  exact too, by the revisions that a watch delivered
 //! ```
 //!
-//! The witness check takes linear time and suits every run. It need not trust the servers: any
-//! order that explains the answers and respects real time proves linearizability. The search of
-//! Wing and Gong suits short histories and cross-checks the witness check.
+//! This witness check takes linear time and suits every run. It need not trust the servers: any
+//! order that explains the answers and respects real time proves linearizability.
+//! `tests/second_opinion` searches for any valid order, with a checker that is not Quorate's own.
 //!
-//! Both are pure functions. Stale reads are exempt from the real-time rule. The checkers skip
+//! The checks are pure functions. Stale reads are exempt from the real-time rule. The checks skip
 //! `hello`, `ping`, `bye`, `status` and `members`. They also skip operations on several keys (see
 //! [`crate::bank`]), keys with leases and reads at old revisions, which have their own invariants.
 //! Only `check_with_changes` covers those too.
@@ -26,7 +25,6 @@ use quorate_protocol::wire::client::{Consistency, Op, Success};
 use crate::lease_workload::is_leased;
 
 mod by_revision;
-mod index_order_fallback;
 mod key_history;
 mod memo;
 mod model;
@@ -38,7 +36,6 @@ pub mod reported_order;
 mod tests;
 mod text_diagram;
 mod violation;
-pub mod wgl;
 
 pub use multi_key_model::has_written;
 

@@ -1,4 +1,4 @@
-//! The sequential model that both checkers use: how each operation changes its key, and which
+//! The sequential model that the checks use: how each operation changes its key, and which
 //! answers are valid. It deliberately shares no code with the real state machine.
 
 use bytes::Bytes;
@@ -12,9 +12,6 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// A completely unknown revision.
-    pub(super) const ANY: Self = Self { low: 0, high: u64::MAX };
-
     /// An exactly known revision.
     pub(super) fn exact(revision: u64) -> Self {
         Self { low: revision, high: revision }
@@ -200,11 +197,6 @@ pub(super) fn learn_before(reported: &Success, before: &mut State) {
     }
 }
 
-/// The key's version before the operation, if the answer shows it; 0 for an absent key.
-pub(super) fn version_before(reported: &Success) -> Option<u64> {
-    shown_before(reported).map(|shown| shown.map_or(0, |shown| shown.version))
-}
-
 fn shown_before(reported: &Success) -> Option<Option<&KeyValue>> {
     match reported {
         Success::Put { previous, .. } | Success::Delete { previous, .. } => {
@@ -214,15 +206,6 @@ fn shown_before(reported: &Success) -> Option<Option<&KeyValue>> {
             Some(entry.as_ref())
         }
         _ => None,
-    }
-}
-
-/// Whether an operation may delete its key, which resets the key's version.
-pub(super) fn may_remove(op: &Op) -> bool {
-    match op {
-        Op::Delete(_) => true,
-        Op::CompareAndSwap(swap) => swap.value.is_none(),
-        _ => false,
     }
 }
 

@@ -1,42 +1,16 @@
-//! Operations as text: one line each, and as bars on a common clock.
+//! Operations as text: one line each.
 
-use std::fmt::{self, Write};
+use std::fmt::Write;
 
 use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Expect, KeyValue, Op, Success};
 
+use super::Operation;
 use super::model::State;
-use super::{Execution, Operation};
-
-/// The widest bar, in characters.
-const WIDTH: usize = 48;
-
-/// The most lines of a timeline; older operations are counted, not shown.
-const LINES: usize = 48;
 
 /// The longest piece of a value that is shown, in bytes.
 const SHOWN_BYTES: usize = 24;
-
-/// Writes operations as bars, in the order of their calls. Columns are moments at which
-/// something happened, not lengths of time, so that short overlaps stay visible.
-pub(super) fn draw(f: &mut fmt::Formatter<'_>, operations: &[Operation]) -> fmt::Result {
-    let mut shown: Vec<&Operation> = operations.iter().collect();
-    shown.sort_by_key(|operation| operation.invoked);
-    let skipped = shown.len().saturating_sub(LINES);
-    if skipped > 0 {
-        writeln!(f, "  ({skipped} earlier operations are not shown)")?;
-    }
-    let shown = &shown[skipped..];
-    let columns = Columns::new(shown);
-    let calls: Vec<String> = shown.iter().map(|operation| call(operation)).collect();
-    let width = calls.iter().map(|call| call.chars().count()).max().unwrap_or(0);
-    for (operation, call) in shown.iter().zip(&calls) {
-        let pad = " ".repeat(width - call.chars().count());
-        writeln!(f, "  {call}{pad}  {}  {}", columns.bar(operation), times(operation))?;
-    }
-    Ok(())
-}
 
 /// One operation, in one line.
 pub(super) fn line(operation: &Operation) -> String {
@@ -56,47 +30,6 @@ pub(super) fn state(state: &State) -> String {
         Some(entry) => format!("{} at version {}", text(&entry.value), entry.version),
         None => "nil".to_owned(),
     }
-}
-
-/// The moments of calls and answers, and where they are drawn.
-struct Columns {
-    moments: Vec<u64>,
-}
-
-impl Columns {
-    fn new(operations: &[&Operation]) -> Self {
-        let both = |operation: &&Operation| [Some(operation.invoked), end(operation)];
-        let mut moments: Vec<u64> = operations.iter().flat_map(both).flatten().collect();
-        moments.sort_unstable();
-        moments.dedup();
-        Self { moments }
-    }
-
-    fn column(&self, moment: u64) -> usize {
-        let rank = self.moments.partition_point(|known| *known < moment);
-        let count = self.moments.len();
-        if count <= WIDTH { rank } else { rank * (WIDTH - 1) / (count - 1) }
-    }
-
-    /// Draws `|----|` from call to answer, or `|---->` if the operation may take effect at any
-    /// later time.
-    fn bar(&self, operation: &Operation) -> String {
-        let width = self.moments.len().min(WIDTH) + 1;
-        let from = self.column(operation.invoked);
-        let to = end(operation).map_or(width, |ended| self.column(ended));
-        let mut bar = " ".repeat(from) + "|" + &"-".repeat(to.saturating_sub(from + 1));
-        match end(operation) {
-            Some(_) if to > from => bar.push('|'),
-            Some(_) => {}
-            None => bar.push('>'),
-        }
-        format!("{bar:<pad$}", pad = width + 1)
-    }
-}
-
-/// The latest time at which the operation can take effect, if there is one.
-fn end(operation: &Operation) -> Option<u64> {
-    if operation.execution() == Execution::Maybe { None } else { operation.ended }
 }
 
 /// `client 1  put "a"`, `client 2  get -> nil`.

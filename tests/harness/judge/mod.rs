@@ -1,10 +1,10 @@
 //! Checks that the answers that clients received are linearizable, and that the test exercised
 //! enough.
 //!
-//! Each history gets three checks. The simulator's witness check verifies that the servers' log
-//! order explains every answer. If that is undecided, Wing and Gong's search looks for any valid
-//! order. Finally, the unique tokens in the last reads are counted. An undecided verdict is a
-//! failure, and so is a kind of call that never succeeded.
+//! Each history gets two checks. The simulator's witness check verifies that the servers' log order
+//! explains every answer, and searches for the places of the writes whose outcome is unknown. Then
+//! the unique tokens in the last reads are counted. An undecided verdict is a failure, and so is a
+//! kind of call that never succeeded.
 //!
 //! A torture run also has every change of the store, which makes the witness check exact, and adds
 //! the rules for leases, locks and single members: see [`judge_run`]. While it runs, [`first_harm`]
@@ -16,8 +16,7 @@ use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Op, Success};
 use quorate_sim::history::reported_order::{Rule, Violation};
-use quorate_sim::history::wgl::Linearizability;
-use quorate_sim::history::{Operation, reported_order, wgl};
+use quorate_sim::history::{Operation, reported_order};
 
 use crate::recorder::Record;
 use crate::workload::{TOKENS, is_lock_key};
@@ -27,9 +26,6 @@ mod members;
 mod timed;
 
 pub use harm::{Harm, first_harm};
-
-/// The most search steps for one key.
-const SEARCH_STEPS: u64 = 2_000_000;
 
 /// Every kind of call that a mixed load makes.
 pub const EVERY_CALL: &[&str] =
@@ -89,12 +85,8 @@ impl Judgement {
 #[must_use]
 pub fn judge(history: &[Operation], needed: &[&str]) -> Judgement {
     let mut judgement = count(history, needed);
-    match reported_order::check(history) {
-        Ok(_) => {}
-        Err(violation) if violation.rule == Rule::Decidable => {
-            search(history, SEARCH_STEPS, &mut judgement);
-        }
-        Err(violation) => judgement.add(&violation),
+    if let Err(violation) = reported_order::check(history) {
+        judgement.add(&violation);
     }
     judgement
 }
@@ -134,19 +126,6 @@ fn is_stale_read(violation: &Violation) -> bool {
     let accused = violation.operations.last();
     violation.rule == Rule::RealTime
         && accused.is_some_and(|operation| matches!(operation.op, Op::Get(_) | Op::Range(_)))
-}
-
-/// Searches for any valid order. Used when the servers' order is not enough to decide.
-fn search(history: &[Operation], steps: u64, judgement: &mut Judgement) {
-    match wgl::check_or_guess(history, steps) {
-        Linearizability::Linearizable => {}
-        Linearizability::Violation(counterexample) => {
-            judgement.failures.push(format!("violation: {counterexample}"));
-        }
-        Linearizability::Unknown { key, steps } => {
-            judgement.failures.push(format!("undecided: key {key:?} after {steps} steps"));
-        }
-    }
 }
 
 fn tally(history: &[Operation]) -> Judgement {
@@ -345,9 +324,7 @@ mod tests {
             (0..40).map(|n| append(n, &format!("1.{n};"), unknown())).collect();
         let shown: String = (0..40).rev().map(|n| format!("1.{n};")).collect();
         history.push(get(100, 50, 41, &shown, 40));
-        let mut judgement = Judgement::default();
-        search(&history, 50, &mut judgement);
-        assert!(judgement.failures.iter().any(|one| one.contains("undecided")), "{judgement:?}");
+        fails_with(&history, "Decidable");
     }
 
     #[test]

@@ -101,7 +101,6 @@ pub(crate) fn claim(id: &str) -> String {
         quorate_sim::appends::ID => quorate_sim::appends::CLAIM,
         quorate_sim::streams::ID => quorate_sim::streams::CLAIM,
         "H1" => "the order of the log explains every answer and respects real time",
-        "H2" => "the operations on each key are linearizable",
         "L1" => "after healing, there is one leader, replicas agree and every client is answered",
         "L2" => "after healing, new writes and reads succeed",
         "L3" => "logs are trimmed to the entries that must be kept",

@@ -1,5 +1,4 @@
-//! Histories that are not linearizable. Every check must reject them, except that the search of
-//! Wing and Gong ignores wrong indexes and revisions.
+//! Histories that are not linearizable. Every check must reject them.
 
 use super::*;
 
@@ -109,7 +108,7 @@ fn two_swaps_by_one_revision_that_both_win_are_seen_by_the_revision() {
     run.done(1, (20, 30), swap(Expect::ModRevision(2), Some("b")));
     let lie = run.done(2, (20, 30), swap(holds("b"), Some("c")));
     run.history[lie].op = swap(Expect::ModRevision(2), Some("c"));
-    run.fails_by_numbers(Rule::Answer, Rule::Execution);
+    run.fails(Rule::Answer, Rule::Execution);
 }
 
 #[test]
@@ -127,7 +126,7 @@ fn a_write_at_an_index_below_what_had_ended_is_seen() {
     let mut run = Run::new();
     run.done(1, (20, 30), put_to("x", "a"));
     run.done(1, (0, 10), put_to("y", "b"));
-    run.fails_by_numbers(Rule::RealTime, Rule::RealTime);
+    run.fails(Rule::RealTime, Rule::RealTime);
 }
 
 #[test]
@@ -135,7 +134,7 @@ fn a_write_at_the_index_of_a_read_that_had_ended_is_seen() {
     let mut run = Run::new();
     run.done(1, (20, 30), put_to("x", "a"));
     run.done(1, (0, 10), get_of("y"));
-    run.fails_by_numbers(Rule::RealTime, Rule::RealTime);
+    run.fails(Rule::RealTime, Rule::RealTime);
 }
 
 #[test]
@@ -145,7 +144,7 @@ fn one_index_twice_is_seen() {
         run.done(1, (0, 10), put_to("x", "a"));
     });
     run.done(2, (0, 10), put_to("y", "b"));
-    run.fails_by_numbers(Rule::Index, Rule::Index);
+    run.fails(Rule::Index, Rule::Index);
 }
 
 #[test]
@@ -163,7 +162,7 @@ fn a_write_said_not_to_be_executed_is_seen_in_the_log_even_if_it_never_shows() {
     let mut run = Run::new();
     let refused = run.refused(2, (20, 30), put("b"));
     run.takes_effect(refused);
-    assert_eq!(run.broken(), (None, Some(Rule::Execution), false));
+    assert_eq!(run.broken(), (None, Some(Rule::Execution)));
 }
 
 #[test]
@@ -297,15 +296,14 @@ fn a_wrong_number_is_seen() {
 #[test]
 fn wrong_revisions_are_seen() {
     falsified(get(), |run, lie| run.shown(lie).create_revision += 1)
-        .fails_by_numbers(Rule::Answer, Rule::Answer);
-    falsified(get(), |run, lie| run.shown(lie).mod_revision -= 1)
-        .fails_by_numbers(Rule::Answer, Rule::Answer);
+        .fails(Rule::Answer, Rule::Answer);
+    falsified(get(), |run, lie| run.shown(lie).mod_revision -= 1).fails(Rule::Answer, Rule::Answer);
     falsified(append("x"), |run, lie| {
         if let Success::Append { revision, .. } = run.success_mut(lie) {
             *revision += 1;
         }
     })
-    .fails_by_numbers(Rule::Revision, Rule::Revision);
+    .fails(Rule::Revision, Rule::Revision);
 }
 
 #[test]
@@ -319,7 +317,7 @@ fn a_revision_that_rises_more_often_than_the_index_is_seen() {
     if let Success::Get { revision, .. } = run.success_mut(read) {
         *revision += 2;
     }
-    run.fails_by_numbers(Rule::Revision, Rule::Revision);
+    run.fails(Rule::Revision, Rule::Revision);
 }
 
 #[test]
@@ -338,14 +336,14 @@ fn the_answer_to_another_operation_is_seen() {
 fn a_write_that_was_answered_and_is_not_in_the_log_is_seen() {
     let mut run = falsified(put("a"), |run, _| run.noop());
     run.log.pop();
-    assert_eq!(run.broken(), (None, Some(Rule::Execution), false));
+    assert_eq!(run.broken(), (None, Some(Rule::Execution)));
 }
 
 #[test]
 fn a_write_that_nobody_asked_for_is_seen_in_the_log() {
     let mut run = Run::new();
     run.log.push(LoggedWrite { index: 4, op: put("a") });
-    assert_eq!(run.broken(), (None, Some(Rule::Execution), false));
+    assert_eq!(run.broken(), (None, Some(Rule::Execution)));
     run.log.push(LoggedWrite { index: 4, op: put("b") });
-    assert_eq!(run.broken(), (None, Some(Rule::Execution), false));
+    assert_eq!(run.broken(), (None, Some(Rule::Execution)));
 }

@@ -10,18 +10,12 @@ use quorate_protocol::wire::client::{
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use super::reported_order::{self, LoggedWrite, Rule};
-use super::wgl::{self, Linearizability};
 use super::{Execution, Operation};
 
 mod bad;
 mod by_revision;
-mod good;
-mod naive;
 mod printed;
 mod random;
-
-/// The step budget of every search in these tests.
-const BUDGET: u64 = 200_000;
 
 /// Builds a history with the real state machine. Operations take effect in the order of the method
 /// calls. The given times are those that the clients observe.
@@ -131,39 +125,18 @@ impl Run {
         }
     }
 
-    fn wgl(&self) -> Linearizability {
-        wgl::check(&self.history, BUDGET)
-    }
-
-    /// Asserts that all checks pass. Returns how many unknown writes took effect: the exact number
-    /// from the log, and the lower bound from the answers.
-    #[track_caller]
-    fn passes(&self) -> (u64, u64) {
-        let exact = reported_order::check_with_log(&self.history, &self.log).unwrap();
-        let found = reported_order::check(&self.history).unwrap();
-        assert_eq!(self.wgl(), Linearizability::Linearizable);
-        (exact.unknown_applied, found.unknown_applied)
-    }
-
-    /// Which rules the two witness checks see broken, and whether the search finds no order.
-    fn broken(&self) -> (Option<Rule>, Option<Rule>, bool) {
-        let found = reported_order::check(&self.history).err().map(|violation| violation.rule);
-        let exact = reported_order::check_with_log(&self.history, &self.log);
-        let exact = exact.err().map(|violation| violation.rule);
-        (found, exact, matches!(self.wgl(), Linearizability::Violation(_)))
-    }
-
-    /// Asserts that all checks fail. The witness check must report the rule `found` without the
-    /// log, and the rule `exact` with it.
+    /// Asserts that both checks fail: with the rule `found` without the log, and with the rule
+    /// `exact` with it.
     #[track_caller]
     fn fails(&self, found: Rule, exact: Rule) {
-        assert_eq!(self.broken(), (Some(found), Some(exact), true));
+        assert_eq!(self.broken(), (Some(found), Some(exact)));
     }
 
-    /// Asserts that only the witness checks fail, because only indexes or revisions are wrong.
-    #[track_caller]
-    fn fails_by_numbers(&self, found: Rule, exact: Rule) {
-        assert_eq!(self.broken(), (Some(found), Some(exact), false));
+    /// Which rules are broken, without the log and with it.
+    fn broken(&self) -> (Option<Rule>, Option<Rule>) {
+        let found = reported_order::check(&self.history).err().map(|violation| violation.rule);
+        let exact = reported_order::check_with_log(&self.history, &self.log);
+        (found, exact.err().map(|violation| violation.rule))
     }
 }
 

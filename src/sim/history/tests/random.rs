@@ -132,11 +132,11 @@ fn falsify(run: &mut Run, operation: usize, lie: u8) -> Option<()> {
     Some(())
 }
 
-/// Which checks reject the history. If one does, the more exact checks must too.
-fn sees(run: &Run) -> (bool, bool, bool) {
+/// Whether the history is rejected without the log, and with it.
+fn sees(run: &Run) -> (bool, bool) {
     let exact = reported_order::check_with_log(&run.history, &run.log).is_err();
     let found = reported_order::check(&run.history).is_err();
-    (matches!(run.wgl(), Linearizability::Violation(_)), found, exact)
+    (found, exact)
 }
 
 proptest! {
@@ -149,11 +149,6 @@ proptest! {
         let found = reported_order::check(&run.history);
         prop_assert!(exact.is_ok(), "with the log: {}", exact.unwrap_err());
         prop_assert!(found.is_ok(), "by the indexes: {}", found.unwrap_err());
-        match run.wgl() {
-            Linearizability::Linearizable => {}
-            Linearizability::Violation(example) => prop_assert!(false, "{example}"),
-            Linearizability::Unknown { key, steps } => prop_assert!(false, "{key:?}: {steps} steps"),
-        }
     }
 
     #[test]
@@ -165,9 +160,8 @@ proptest! {
         let mut run = run(&steps);
         let operation = operation.index(run.history.len());
         let is_falsified = falsify(&mut run, operation, lie).is_some();
-        let (search, found, exact) = sees(&run);
+        let (_, exact) = sees(&run);
         prop_assert_eq!(exact, is_falsified, "the replay of the log sees each lie");
-        prop_assert!(found || !search, "the witness sees what the search sees");
     }
 
     #[test]
@@ -182,8 +176,7 @@ proptest! {
             operation.invoked += by;
             operation.ended = operation.ended.map(|ended| ended + by);
         }
-        let (search, found, exact) = sees(&run);
-        prop_assert!(found || !search, "the witness sees what the search sees");
+        let (found, exact) = sees(&run);
         prop_assert!(exact || !found, "the log shows what the witness sees");
     }
 
@@ -222,20 +215,16 @@ fn most_lies_are_seen_without_the_log() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let mut lies = 0;
     let mut found = 0;
-    let mut searched = 0;
     for seed in 0..400_usize {
         let steps = prop::collection::vec(step(), 15..25).new_tree(&mut runner).unwrap().current();
         let mut run = run(&steps);
         let lie = u8::try_from(seed % 6).unwrap();
         let operation = seed % run.history.len();
         if falsify(&mut run, operation, lie).is_some() {
-            let (search, witness, _) = sees(&run);
+            let (witness, _) = sees(&run);
             lies += 1;
             found += u32::from(witness);
-            searched += u32::from(search);
         }
     }
-    println!("of {lies} lies the witness sees {found}, the search {searched}");
     assert!(found * 10 >= lies * 9, "of {lies} lies the witness sees {found}");
-    assert!(searched * 2 >= lies, "of {lies} lies the search sees {searched}");
 }

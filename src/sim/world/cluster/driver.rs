@@ -371,8 +371,8 @@ impl Cluster {
             }
             let fact = Fact::Applied { node: id, entry, waiter: ticket, result: result_ref, hash };
             self.observer.tell(self.now, &fact);
-            if entry.index.0 > self.executed_at.len() as u64 {
-                self.executed_at.push(self.now);
+            if entry.index.0 > self.executed {
+                self.executed += 1;
                 self.first_applied.iter_mut().for_each(|entries| entries.push(entry.clone()));
                 self.check_sizes(id);
                 self.tell_history(id);

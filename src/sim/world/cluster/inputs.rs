@@ -253,7 +253,7 @@ impl Cluster {
         place: Option<WritePosition>,
     ) -> Option<Proposal<Reply>> {
         let process = self.machine(node).process.as_ref()?;
-        let executed = Index(self.executed_at.len() as u64);
+        let executed = Index(self.executed);
         let reached = process.replica.node().status().last_index.max(executed);
         let window = self.plan.knobs.window;
         let client = |(conn, id)| Reply::Client { conn: (conn, window), id, reached };

@@ -71,8 +71,8 @@ pub(crate) struct Cluster {
     pub(crate) compacted_on: BTreeSet<u64>,
     /// The number and the size of the events that each connection has not reported as sent.
     pub(crate) unreported: BTreeMap<u64, (usize, usize)>,
-    /// When each entry was first applied, from index 1.
-    pub(crate) executed_at: Vec<u64>,
+    /// How many entries any node has applied.
+    pub(crate) executed: u64,
     /// The entries that were applied for the first time. `None` unless a workload collects them.
     pub(crate) first_applied: Option<Vec<Entry>>,
     /// Whether new calls and faults have stopped.
@@ -113,7 +113,7 @@ impl Cluster {
             latencies: BTreeMap::new(),
             compacted_on: BTreeSet::new(),
             unreported: BTreeMap::new(),
-            executed_at: Vec::new(),
+            executed: 0,
             first_applied: None,
             calm: false,
             frozen_until: BTreeMap::new(),

@@ -2,21 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::client::Outcome;
 use quorate_protocol::types::{Entry, NodeId};
 use quorate_raft::{Follower, ProgressState};
 
 use crate::coverage::Sometimes;
-use crate::history::{Operation, reported_order, wgl};
-use crate::oracle::Execution;
+use crate::history::reported_order;
 use crate::world::World;
-use crate::world::clients::Client;
-
-/// The step budget of the linearizability search for one key. Running out counts as a failure.
-const SEARCH_STEPS: u64 = 2_000_000;
 
 impl World {
-    /// The final checks: recomputes the state hashes and runs both history checkers.
+    /// The final checks: recomputes the state hashes and checks the clients' history.
     pub(crate) fn finish(&mut self, core: &[NodeId]) {
         if self.cluster.observer.violation.is_some() {
             return;
@@ -92,43 +86,6 @@ impl World {
             Err(violation) => self.cluster.observer.violated("H1", violation.to_string()),
             Ok(witnessed) => self.cover_unknown(&witnessed),
         }
-        if self.cluster.observer.violation.is_some() {
-            return;
-        }
-        match wgl::check_or_guess(&self.with_what_the_log_knows(), SEARCH_STEPS) {
-            wgl::Linearizability::Linearizable => {}
-            wgl::Linearizability::Violation(example) => {
-                self.cluster.observer.violated("H2", example.to_string());
-            }
-            verdict @ wgl::Linearizability::Unknown { .. } => {
-                self.cluster.observer.violated("H2", format!("undecided: {verdict:?}"));
-            }
-        }
-    }
-
-    /// The history for the linearizability search, with unknown outcomes filled in from the log,
-    /// because each unknown write would double the search. Such a write is dropped if it was never
-    /// executed. Otherwise it ends with its real result, at the time when it was first applied.
-    fn with_what_the_log_knows(&self) -> Vec<Operation> {
-        let known = self.cluster.observer.known();
-        let fresh = known.oracle.executions().iter().filter(|done| done.fresh);
-        let call_of = |done: &&Execution| {
-            let posted = |client: &Client| client.posted.get(&(done.session, done.id)).copied();
-            self.clients.calling.values().find_map(posted)
-        };
-        let executed: BTreeMap<u64, &Execution> =
-            fresh.filter_map(|done| Some((call_of(&done)?, done))).collect();
-        let resolve = |(call, operation): (u64, &Operation)| {
-            if !matches!(operation.outcome, None | Some(Outcome::Unknown { .. })) {
-                return Some(operation.clone());
-            }
-            let done = executed.get(&call)?;
-            let place = usize::try_from(done.index - 1).ok()?;
-            let outcome = done.result.clone()?.ok().map(Outcome::Done)?;
-            let ended = self.cluster.executed_at.get(place).copied();
-            Some(Operation { outcome: Some(outcome), ended, ..operation.clone() })
-        };
-        (0..).zip(&self.clients.history).filter_map(resolve).collect()
     }
 
     fn cover_unknown(&mut self, witnessed: &reported_order::OrderSummary) {

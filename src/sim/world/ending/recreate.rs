@@ -99,7 +99,7 @@ impl World {
         self.operators.errands.clear();
         self.clients.history.clear();
         self.clients.doubts.clear();
-        self.cluster.executed_at.clear();
+        self.cluster.executed = 0;
         self.cluster.aim = Default::default();
         self.cluster.observer.store_recreated(now);
         if let Some(state) = restored {

@@ -32,7 +32,7 @@ pub(crate) fn items_of(state: &StateMachine) -> Vec<Item> {
 impl Cluster {
     /// The items at a node, if it is the first to apply this entry in a run with queues.
     pub(crate) fn items_before(&self, node: NodeId, entry: &Entry) -> Option<Vec<Item>> {
-        let is_new = entry.index.0 > self.executed_at.len() as u64;
+        let is_new = entry.index.0 > self.executed;
         let is_checked = is_new && self.plan.workload.queue_percent > 0;
         Some(items_of(&self.machine(node).process.as_ref().filter(|_| is_checked)?.state))
     }
