@@ -29,6 +29,7 @@
 //! | Check the takeover of etcd's directories | [`takeover`] |
 //! | Check streams on a short history | [`streams`] |
 //! | Check the cost of small writes to large values | [`appends`] |
+//! | Check every command and read of one state machine | [`grammar`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run batches and record their results | `bin/sim/`, [`ledger`] |
 //!
@@ -66,6 +67,7 @@ pub mod copy;
 pub mod coverage;
 pub mod facts;
 pub mod global_state;
+pub mod grammar;
 pub mod history;
 mod host;
 pub mod invariants;

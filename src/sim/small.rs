@@ -9,7 +9,7 @@ use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::plan::Plan;
 use crate::world::{self, Run};
-use crate::{appends, copy, lifecycle, streams, takeover, users};
+use crate::{appends, copy, grammar, lifecycle, streams, takeover, users};
 
 /// A simulation beside the large one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -32,6 +32,8 @@ pub enum Small {
     Streams,
     /// Small writes change large values
     Appends,
+    /// One state machine gets every kind of command and read
+    Grammar,
 }
 
 /// What one seed has shown. Two runs of a seed give equal outcomes.
@@ -46,7 +48,7 @@ pub struct Outcome {
 
 impl Small {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Quiet,
         Self::Gateways,
         Self::Lifecycle,
@@ -56,6 +58,7 @@ impl Small {
         Self::Takeover,
         Self::Streams,
         Self::Appends,
+        Self::Grammar,
     ];
 
     /// How many of its seeds a batch runs for each 1,000 seeds of the large simulation.
@@ -70,6 +73,7 @@ impl Small {
             Self::Users | Self::Appends => 500,
             Self::Copy | Self::Streams => 750,
             Self::Takeover => 30_000,
+            Self::Grammar => 1_000,
         }
     }
 
@@ -104,6 +108,7 @@ impl Small {
             Self::Takeover => is_in(&takeover::CLAIMS),
             Self::Streams => claim == streams::ID,
             Self::Appends => claim == appends::ID,
+            Self::Grammar => claim == grammar::ID,
         }
     }
 
@@ -134,6 +139,7 @@ impl Small {
             },
             Self::Streams => broken(streams::ID, streams::run(seed, coverage).err()),
             Self::Appends => broken(appends::ID, appends::run(seed).err()),
+            Self::Grammar => broken(grammar::ID, grammar::run(seed, &mut |_| ()).err()),
         };
     }
 }

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{Compare, ErrorCode, OpResult, Relation, Success, Target};
-use quorate_state::kv::{RangeCompare, Step, Transaction, WriteOp};
+use quorate_state::kv::{
+    COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Step, Transaction, WriteOp,
+};
 
 use super::{Oracle, refused};
 
@@ -34,47 +36,34 @@ impl Oracle {
         Ok(Success::Put { revision, index, previous: return_previous.then_some(Some(before)) })
     }
 
-    /// Replaces the conditions of the transaction, and of each nested one, with a single condition
-    /// that always has their current outcome.
-    pub(super) fn decided(&self, transaction: &Transaction) -> Transaction {
+    /// Replaces the conditions of the transaction, and of each nested one that will run, with a
+    /// single condition that always has their current outcome. `None` if one of them fails.
+    pub(super) fn decided(&self, transaction: &Transaction) -> Option<Transaction> {
         let of_ranges = transaction.upfront.iter().flatten().flat_map(|range| self.per_key(range));
-        let mut conditions = transaction.compare.iter().cloned().chain(of_ranges);
-        let holds = conditions.all(|compare| self.holds(&compare) == Some(true));
+        let holds = self.all_hold(transaction.compare.iter().cloned().chain(of_ranges))?;
         let relation = if holds { Relation::Equal } else { Relation::NotEqual };
         let decide = |step: &Step| match step {
             Step::Write(WriteOp::Transaction(inner)) => {
-                Step::Write(WriteOp::Transaction(Box::new(self.decided(inner))))
-            }
-            other => other.clone(),
-        };
-        Transaction {
-            compare: vec![Compare { key: MISSING, relation, target: Target::Version(0) }],
-            success: transaction.success.iter().map(decide).collect(),
-            failure: transaction.failure.iter().map(decide).collect(),
-            upfront: None,
-        }
-    }
-
-    /// Removes each `Require` step whose revision can be read, also in nested transactions. The
-    /// size limit of the history is ignored: no workload requires a revision that this limit may
-    /// have dropped.
-    pub(super) fn without_met_requirements(&self, transaction: &Transaction) -> Transaction {
-        let readable = self.compacted()..=self.writes + 1;
-        let left = |step: &Step| match step {
-            Step::LiftLimits => None,
-            Step::Require(revision) if readable.contains(revision) => None,
-            Step::Write(WriteOp::Transaction(inner)) => {
-                let inner = self.without_met_requirements(inner);
-                Some(Step::Write(WriteOp::Transaction(Box::new(inner))))
+                Some(Step::Write(WriteOp::Transaction(Box::new(self.decided(inner)?))))
             }
             other => Some(other.clone()),
         };
-        Transaction {
-            compare: transaction.compare.clone(),
-            success: transaction.success.iter().filter_map(left).collect(),
-            failure: transaction.failure.iter().filter_map(left).collect(),
-            upfront: transaction.upfront.clone(),
+        let steps = if holds { &transaction.success } else { &transaction.failure };
+        let steps: Vec<Step> = steps.iter().map(decide).collect::<Option<_>>()?;
+        Some(Transaction {
+            compare: vec![Compare { key: MISSING, relation, target: Target::Version(0) }],
+            success: steps.clone(),
+            failure: steps,
+            upfront: None,
+        })
+    }
+
+    /// The number with which a transaction aborts that requires this revision, if it does.
+    pub(super) fn unmet_requirement(&self, revision: u64) -> Option<u64> {
+        if revision > self.revision() {
+            return Some(FUTURE_REVISION);
         }
+        (revision < self.oldest_readable()).then_some(COMPACTED_REVISION)
     }
 
     /// One comparison for each key of the range, or one for a missing key if it has none.
@@ -85,13 +74,5 @@ impl Oracle {
             return vec![compare(MISSING)];
         }
         entries.into_iter().map(|entry| compare(entry.key)).collect()
-    }
-}
-
-/// Whether a transaction reached a read at an unavailable revision, which has no result.
-pub(super) fn is_aborted(result: &Success) -> bool {
-    match result {
-        Success::Transaction { results, .. } => results.iter().any(is_aborted),
-        other => *other == Success::Empty,
     }
 }

@@ -27,7 +27,8 @@ impl Oracle {
         let before = self.data.get(&key).cloned();
         let keeps_lease = matches!(op, WriteOp::Increment { .. }) && self.lease_of(&key) > Some(0);
         let mut success = self.operate(op, value_bytes, index)?;
-        if keeps_lease || matches!(success, Success::CompareAndSwap { swapped: false, .. }) {
+        let has_missed = matches!(success, Success::CompareAndSwap { swapped: false, .. });
+        if keeps_lease || has_missed || !self.data.contains_key(&key) {
             return Ok(success);
         }
         // The lease belongs to the revision that was just made.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::{ErrorCode, KeyValue, Op, OpResult, Success};
 use quorate_state::kv::Scan;
 
-use super::multi_key::scan;
+use super::multi_key::{WHOLE, scan};
 use super::queue_items::{counts, page};
 use super::{Change, Oracle, refused};
 
@@ -19,6 +19,10 @@ pub(super) struct Kept {
     pub(super) bytes: u64,
     /// Changes before this revision are no longer available.
     oldest: u64,
+    /// Whether the log has turned the history off.
+    is_off: bool,
+    /// The size limit has evicted the changes before this revision, as far as the oracle was told.
+    evicted_before: u64,
 }
 
 impl Oracle {
@@ -33,6 +37,19 @@ impl Oracle {
             self.kept.oldest = self.writes + 2;
         }
         self.kept.bytes = bytes;
+        self.kept.is_off = bytes == 0;
+    }
+
+    /// The oldest revision that can be read.
+    pub(crate) fn oldest_readable(&self) -> u64 {
+        let Kept { oldest, is_off, evicted_before, .. } = self.kept;
+        if is_off { self.revision() } else { oldest.max(evicted_before).min(self.revision()) }
+    }
+
+    /// Accepts the revision at which a node's history begins. The caller checks it.
+    pub(crate) fn note_evicted(&mut self, oldest: u64) {
+        self.kept.evicted_before = oldest;
+        self.note_oldest(oldest);
     }
 
     pub(super) fn compact(&mut self, revision: u64, index: u64) -> OpResult {
@@ -60,7 +77,7 @@ impl Oracle {
             }
             Op::Range(range) => {
                 let mut found =
-                    scan(&self.data_at(then(range.revision)), &Scan::from(range), index);
+                    scan(&self.data_at(then(range.revision)), &Scan::from(range), WHOLE, index);
                 if let Success::Range { revision: at, .. } = &mut found {
                     *at = revision;
                 }
@@ -89,6 +106,9 @@ impl Oracle {
 
     /// The data as they were at a revision.
     pub(super) fn data_at(&self, revision: u64) -> BTreeMap<Bytes, KeyValue> {
+        if revision >= self.revision() {
+            return self.data.clone();
+        }
         let mut data = BTreeMap::new();
         for change in self.changes.iter().take_while(|change| change.revision <= revision) {
             change.make(&mut data);

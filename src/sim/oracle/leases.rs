@@ -8,9 +8,9 @@ use super::{Oracle, refused};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lease {
-    ttl_ms: u64,
+    pub(super) ttl_ms: u64,
     /// Unknown until the clock has advanced.
-    deadline_ms: Option<u64>,
+    pub(super) deadline_ms: Option<u64>,
     ends_when_empty: bool,
     /// The index of the entry that has granted it.
     granted_at: u64,
@@ -20,7 +20,7 @@ pub(super) struct Lease {
 
 impl Oracle {
     pub(super) fn grant(&mut self, lease: u64, ttl_ms: u64) -> OpResult {
-        if self.leases.contains_key(&lease) {
+        if lease == 0 || self.leases.contains_key(&lease) {
             return refused(ErrorCode::BadRequest);
         }
         let owner = if self.stores_prefixes { self.caller } else { 0 };

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_protocol::types::Payload;
 use quorate_protocol::wire::client::{
-    Append, CompareAndSwap, Delete, ErrorCode, Expect, Failure, Increment, KeyValue, Op, OpResult,
-    Put, Resolved, Success, Token, TokenHash, Transaction,
+    Append, CompareAndSwap, Delete, ErrorCode, Expect, Failure, Increment, KeyValue, Mode, Op,
+    OpResult, Put, Resolved, Success, Token, TokenHash, Transaction,
 };
 use quorate_state::kv::{Command, WriteOp};
 
@@ -23,6 +23,7 @@ mod multi_key;
 pub(crate) mod queue_items;
 mod queues;
 mod quotas;
+mod reads;
 mod retention;
 pub mod rights;
 mod sessions;
@@ -78,6 +79,7 @@ pub struct Oracle {
     stores_prefixes: bool,
     kept: Kept,
     retained: Retained,
+    mode: Mode,
     /// The existing tokens, by the index of the entry that created each.
     tokens: BTreeMap<u64, Token>,
     hashes: BTreeMap<u64, TokenHash>,
@@ -88,6 +90,8 @@ pub struct Oracle {
     quotas: BTreeMap<Bytes, Quota>,
     /// Whether the current write has appended.
     has_appended: bool,
+    /// Whether the current write has taken an item out of its queue for good.
+    has_drained: bool,
     /// The limit on the replies of all sessions; 0 for none.
     reply_limit: u64,
     /// Whether the newest entry has dropped a reply because of that limit.
@@ -123,6 +127,12 @@ impl Oracle {
         self.executions.iter().flat_map(logged).collect()
     }
 
+    /// The store's revision.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.writes + 1
+    }
+
     /// The key with the longest value among those of the plain workload, such as `k3.0`.
     #[must_use]
     pub fn largest_plain_key(&self) -> Option<Bytes> {
@@ -150,7 +160,7 @@ impl Oracle {
         self.has_dropped_reply = false;
         if let Payload::Command(bytes) = payload {
             let command = Command::decode(bytes).expect("committed commands can be read");
-            execution.result = Some(self.command(&mut execution, command));
+            execution.result = Some(self.command_of_anybody(&mut execution, command));
         }
         execution.raised = self.writes - writes;
         self.end_entry(changes, clock_ms);
@@ -256,7 +266,7 @@ impl Oracle {
             }
             WriteOp::Increment { key, by } => self.increment(key, by, index),
             WriteOp::DeleteRange { keys, return_previous } => {
-                self.delete_range(&keys, return_previous, index)
+                self.delete_range(&keys, return_previous, value_bytes, index)
             }
             WriteOp::Transaction(transaction) => self.transact(&transaction, value_bytes, index),
             WriteOp::GrantLease { lease, ttl_ms } => self.grant(lease, ttl_ms),
@@ -395,7 +405,10 @@ pub fn same(one: &OpResult, other: &OpResult) -> bool {
             one.place() == other.place()
         }
         (Ok(one), Ok(other)) => one == other,
-        (Err(one), Err(other)) => one.code == other.code,
+        (Err(one), Err(other)) => {
+            let revisions = one.revision.zip(other.revision);
+            one.code == other.code && revisions.is_none_or(|(one, other)| one == other)
+        }
         (Ok(_), Err(_)) | (Err(_), Ok(_)) => false,
     }
 }

@@ -5,40 +5,77 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{
-    Compare, ErrorCode, KeyRange, KeyValue, OpResult, Relation, Success, Target,
+    Compare, ErrorCode, Failure, KeyRange, KeyValue, OpResult, Relation, Success, Target,
 };
-use quorate_state::kv::{Scan, Step, Transaction, WriteOp};
+use quorate_state::kv::{Page, Scan, Step, Transaction, WriteOp};
 
-use super::etcd::is_aborted;
+use super::sessions::entry_bytes;
 use super::{Oracle, number, refused};
 
-fn is_in(keys: &KeyRange, key: &Bytes) -> bool {
+/// What an entry counts in an answer, beyond its key and its value.
+const ENTRY_BYTES: usize = 64;
+
+/// The longest value that a condition reads as a number.
+const NUMBER_BYTES: usize = 64;
+
+/// A page that every range fits in.
+pub(super) const WHOLE: Page = Page { entries: usize::MAX, bytes: usize::MAX };
+
+/// What the steps of a transaction have done so far.
+struct Progress {
+    has_written: bool,
+    /// How many more bytes of entries the answer may have.
+    room: usize,
+    /// The number of the first abort.
+    aborted: Option<u64>,
+}
+
+/// How many bytes of entries the answer to a write may have.
+fn answer_bytes(value_bytes: u64) -> usize {
+    usize::try_from(value_bytes).unwrap_or(usize::MAX).saturating_mul(2).saturating_add(64 << 10)
+}
+
+/// How many rows of these sizes fit in a page. The first always does.
+pub(super) fn fitting(sizes: impl Iterator<Item = usize>, page: Page) -> usize {
+    let mut sum = 0;
+    let fits = |(place, size): &(usize, usize)| {
+        sum += size;
+        *place == 0 || sum <= page.bytes
+    };
+    sizes.enumerate().take(page.entries).take_while(fits).count()
+}
+
+pub(super) fn is_in(keys: &KeyRange, key: &Bytes) -> bool {
     match keys {
         KeyRange::Prefix(prefix) => key.starts_with(prefix),
         KeyRange::Between { start, end } => start <= key && (end.is_empty() || key < end),
     }
 }
 
-fn in_range(data: &BTreeMap<Bytes, KeyValue>, keys: &KeyRange) -> Vec<KeyValue> {
+pub(super) fn in_range(data: &BTreeMap<Bytes, KeyValue>, keys: &KeyRange) -> Vec<KeyValue> {
     data.values().filter(|entry| is_in(keys, &entry.key)).cloned().collect()
 }
 
 /// The result of a range read on `data`.
-pub(super) fn scan(data: &BTreeMap<Bytes, KeyValue>, scan: &Scan, index: u64) -> Success {
+pub(super) fn scan(
+    data: &BTreeMap<Bytes, KeyValue>,
+    scan: &Scan,
+    page: Page,
+    index: u64,
+) -> Success {
     let mut entries = in_range(data, &scan.keys);
     let count = entries.len() as u64;
     if scan.reverse {
         entries.reverse();
     }
-    let limit = if scan.limit == 0 { count } else { scan.limit };
-    let more = limit < count && !scan.count_only;
-    entries.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
-    if scan.count_only {
-        entries.clear();
-    }
     if scan.keys_only {
         entries.iter_mut().for_each(|entry| entry.value = Bytes::new());
     }
+    let limit = if scan.limit == 0 { count } else { scan.limit };
+    entries.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+    let sizes = entries.iter().map(|entry| entry.key.len() + entry.value.len() + ENTRY_BYTES);
+    entries.truncate(if scan.count_only { 0 } else { fitting(sizes, page) });
+    let more = (entries.len() as u64) < count && !scan.count_only;
     Success::Range { revision: 0, index, entries, count, more }
 }
 
@@ -82,15 +119,20 @@ impl Oracle {
         &mut self,
         keys: &KeyRange,
         return_previous: bool,
+        value_bytes: u64,
         index: u64,
     ) -> OpResult {
         let found = self.range(keys);
-        self.data.retain(|key, _| !is_in(keys, key));
-        self.writes += u64::from(!found.is_empty());
-        let revision = self.writes + 1;
         let deleted = found.len() as u64;
+        let revision = self.revision() + deleted.min(1);
         let previous = return_previous.then_some(found);
-        Ok(Success::DeleteRange { revision, index, deleted, previous })
+        let success = Success::DeleteRange { revision, index, deleted, previous };
+        if entry_bytes(&success, ENTRY_BYTES) > answer_bytes(value_bytes) {
+            return refused(ErrorCode::TooLarge);
+        }
+        self.data.retain(|key, _| !is_in(keys, key));
+        self.writes = revision - 1;
+        Ok(success)
     }
 
     pub(super) fn transact(
@@ -101,24 +143,20 @@ impl Oracle {
     ) -> OpResult {
         let before = (self.data.clone(), self.leases.clone());
         let writes = self.writes;
-        let mut has_written = false;
-        let transaction = self.without_met_requirements(transaction);
-        let result = self.branch(&transaction, value_bytes, index, &mut has_written);
+        let room = answer_bytes(value_bytes);
+        let mut progress = Progress { has_written: false, room, aborted: None };
+        let result = self.branch(transaction, value_bytes, index, &mut progress);
         self.writes = writes;
-        match result {
-            Ok(success) if is_aborted(&success) => {
-                (self.data, self.leases) = before;
-                refused(ErrorCode::Compacted)
+        let failure = match (result, progress.aborted) {
+            (Ok(success), None) => {
+                self.writes += u64::from(progress.has_written);
+                return Ok(at_revision(success, self.revision()));
             }
-            Ok(success) => {
-                self.writes += u64::from(has_written);
-                Ok(at_revision(success, self.writes + 1))
-            }
-            Err(failure) => {
-                (self.data, self.leases) = before;
-                Err(failure)
-            }
-        }
+            (Ok(_), revision) => Failure { revision, ..Failure::new(ErrorCode::Compacted, "") },
+            (Err(failure), _) => failure,
+        };
+        (self.data, self.leases) = before;
+        Err(failure)
     }
 
     fn branch(
@@ -126,13 +164,15 @@ impl Oracle {
         transaction: &Transaction,
         value_bytes: u64,
         index: u64,
-        has_written: &mut bool,
+        progress: &mut Progress,
     ) -> OpResult {
         if transaction.upfront.is_some() {
-            return self.branch(&self.decided(transaction), value_bytes, index, has_written);
+            let Some(decided) = self.decided(transaction) else {
+                return refused(ErrorCode::BadRequest);
+            };
+            return self.branch(&decided, value_bytes, index, progress);
         }
-        let mut verdicts = transaction.compare.iter().map(|compare| self.holds(compare));
-        let Some(succeeded) = verdicts.find(|it| *it != Some(true)).unwrap_or(Some(true)) else {
+        let Some(succeeded) = self.all_hold(transaction.compare.iter().cloned()) else {
             return refused(ErrorCode::BadRequest);
         };
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
@@ -140,25 +180,57 @@ impl Oracle {
         for step in steps {
             // Every step writes at the same revision: the one after the transaction's start.
             let writes = self.writes;
-            results.push(match step {
-                Step::Write(WriteOp::Transaction(inner)) => {
-                    self.branch(inner, value_bytes, index, has_written)?
-                }
-                Step::Write(WriteOp::Update { key, .. }) if !self.data.contains_key(key) => {
-                    return refused(ErrorCode::BadRequest);
-                }
-                Step::Write(op) => self.operate(op.clone(), value_bytes, index)?,
-                Step::Get(key) => {
-                    Success::Get { revision: 0, index, entry: self.data.get(key).cloned() }
-                }
-                // `without_met_requirements` has already removed the requirements that are met.
-                Step::Abort(_) | Step::Require(_) | Step::LiftLimits => Success::Empty,
-                Step::Scan(asked) | Step::WholeScan(asked) => scan(&self.data, asked, index),
-            });
-            *has_written |= self.writes > writes;
+            let room = progress.room;
+            let result = self.step(step, value_bytes, index, progress)?;
+            let Some(left) = room.checked_sub(entry_bytes(&result, ENTRY_BYTES)) else {
+                return refused(ErrorCode::TooLarge);
+            };
+            progress.room = left;
+            progress.has_written |= self.writes > writes;
             self.writes = writes;
+            results.extend(Some(result).filter(|result| *result != Success::Empty));
         }
         Ok(Success::Transaction { revision: 0, index, succeeded, results })
+    }
+
+    /// Executes a step. One that has no result gives [`Success::Empty`].
+    fn step(
+        &mut self,
+        step: &Step,
+        value_bytes: u64,
+        index: u64,
+        progress: &mut Progress,
+    ) -> OpResult {
+        match step {
+            Step::Write(WriteOp::Transaction(inner)) => {
+                self.branch(inner, value_bytes, index, progress)
+            }
+            Step::Write(WriteOp::Update { key, .. }) if !self.data.contains_key(key) => {
+                refused(ErrorCode::BadRequest)
+            }
+            Step::Write(op) => self.operate(op.clone(), value_bytes, index),
+            Step::Get(key) => {
+                Ok(Success::Get { revision: 0, index, entry: self.data.get(key).cloned() })
+            }
+            Step::Scan(asked) => {
+                Ok(scan(&self.data, asked, Page { entries: 1_000, bytes: progress.room }, index))
+            }
+            Step::WholeScan(asked) => Ok(scan(&self.data, asked, WHOLE, index)),
+            Step::Abort(number) => {
+                progress.aborted.get_or_insert(*number);
+                Ok(Success::Empty)
+            }
+            Step::Require(revision) => {
+                progress.aborted = progress.aborted.or(self.unmet_requirement(*revision));
+                Ok(Success::Empty)
+            }
+            Step::LiftLimits => Ok(Success::Empty),
+        }
+    }
+
+    /// Stops at the first condition that is false. `None` if an earlier one fails.
+    pub(super) fn all_hold(&self, conditions: impl Iterator<Item = Compare>) -> Option<bool> {
+        conditions.map(|it| self.holds(&it)).find(|it| *it != Some(true)).unwrap_or(Some(true))
     }
 
     pub(super) fn range(&self, keys: &KeyRange) -> Vec<KeyValue> {
@@ -166,7 +238,7 @@ impl Oracle {
     }
 
     /// `None` if the condition needs a number and the value is none.
-    pub(super) fn holds(&self, Compare { key, relation, target }: &Compare) -> Option<bool> {
+    fn holds(&self, Compare { key, relation, target }: &Compare) -> Option<bool> {
         let found = self.data.get(key);
         let order = match target {
             Target::Value(given) => match found {
@@ -174,6 +246,7 @@ impl Oracle {
                 None => return Some(false),
             },
             Target::Number(given) => match found {
+                Some(entry) if entry.value.len() > NUMBER_BYTES => return None,
                 Some(entry) => number(&entry.value)?.cmp(given),
                 None => return Some(false),
             },

@@ -91,7 +91,7 @@ pub(crate) fn items(keys: &Keys) -> Vec<Item> {
 fn item(keys: &Keys, entry: &KeyValue) -> Option<Item> {
     let path = str::from_utf8(&entry.key).ok()?.strip_prefix(PREFIX)?;
     let (path, due) = path.split_once("/due-").unwrap_or((path, "0"));
-    let (queue, digits) = path.rsplit_once('/')?;
+    let (queue, digits) = path.rsplit_once('/').filter(|(_, digits)| digits.len() == 19)?;
     let number = digits.parse().ok()?;
     let due_ms = due.parse().ok()?;
     let part = |name| keys.get(&key_of(queue, number, name));

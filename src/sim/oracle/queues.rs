@@ -1,5 +1,5 @@
 //! The oracle's model of the writes to queues. No run reaches the limits on the work of one entry,
-//! or on long errors.
+//! or on the room for long errors.
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{
@@ -32,6 +32,7 @@ impl Oracle {
             QueueAction::Take { ttl_ms, retries } => writes.take(&queue, ttl_ms, &retries),
             QueueAction::Acknowledge { number, fence } => {
                 let Some(item) = writes.claimed(&queue, number, fence) else { return lost_claim() };
+                writes.oracle.has_drained = true;
                 Some(writes.remove(&item))
             }
             QueueAction::GiveBack { number, fence, error, untried, retries } => {
@@ -102,8 +103,7 @@ impl Writes<'_> {
         untried: bool,
         retries: &Retries,
     ) -> QueueItem {
-        // The workload's errors are ASCII.
-        let error = error.map(|error| error.chars().take(512).collect());
+        let error = error.as_deref().map(shortened);
         item.reported.error = error.or(item.reported.error);
         if !untried {
             return self.fail(item, retries);
@@ -131,7 +131,10 @@ impl Writes<'_> {
     fn retry(&mut self, item: Item, to: Option<&str>) -> QueueItem {
         match (item.reported.state, to) {
             (ItemState::Taken, _) | (ItemState::Ready, None) => item.reported,
-            (_, Some(to)) => self.move_to(&item, to),
+            (_, Some(to)) => {
+                self.oracle.has_drained = true;
+                self.move_to(&item, to)
+            }
             (_, None) => self.put_back(item, 0),
         }
     }
@@ -215,7 +218,9 @@ impl Writes<'_> {
     }
 
     fn delete(&mut self, key: &Bytes) {
-        if self.oracle.unset(key).is_some() {
+        if let Some(entry) = self.oracle.unset(key) {
+            // A claim's lease ends even if a later step deletes its other keys as a range.
+            self.oracle.emptied.push(entry.lease);
             self.oracle.writes -= 1;
             self.has_written = true;
         }
@@ -226,6 +231,16 @@ impl Writes<'_> {
         self.oracle.writes += u64::from(self.has_written);
         self.oracle.writes + 1
     }
+}
+
+/// The beginning of an error that has at most 512 bytes in JSON.
+fn shortened(error: &str) -> String {
+    let mut bytes = 0;
+    let fits = |next: &char| {
+        bytes += serde_json::to_string(next).map_or(0, |quoted| quoted.len() - 2);
+        bytes <= 512
+    };
+    error.chars().take_while(fits).collect()
 }
 
 fn is_exhausted(item: &Item, retries: &Retries) -> bool {

@@ -42,8 +42,11 @@ impl Oracle {
         if self.quotas.is_empty() {
             return self.operate(op, value_bytes, index);
         }
-        let (before, writes) = (self.data.clone(), self.writes);
+        let before = self.data.clone();
+        let leases = self.leases.clone();
+        let writes = self.writes;
         self.has_appended = false;
+        self.has_drained = false;
         let success = self.operate(op, value_bytes, index)?;
         let after = |(prefix, quota): (&Bytes, &Quota)| {
             Some((prefix.clone(), self.after_write(prefix, *quota, &before)?))
@@ -52,7 +55,7 @@ impl Oracle {
             self.quotas = quotas;
             return Ok(success);
         }
-        (self.data, self.writes) = (before, writes);
+        (self.data, self.leases, self.writes) = (before, leases, writes);
         refused(ErrorCode::Overloaded)
     }
 
@@ -61,7 +64,9 @@ impl Oracle {
         let (was, is) = (size(before, prefix), size(&self.data, prefix));
         let creates =
             self.data.keys().any(|key| key.starts_with(prefix) && !before.contains_key(key));
-        let is_small_overwrite = !creates && !self.has_appended && is <= was + 4_096;
+        // What a worker stores with its acknowledgement counts as an overwrite.
+        let is_small_overwrite =
+            (!creates || self.has_drained) && !self.has_appended && is <= was + 4_096;
         if is <= quota.bytes.max(was) {
             return Some(quota);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{ErrorCode, KeyValue, OpResult, Resolved, Success};
-use quorate_state::kv::WriteOp;
+use quorate_state::kv::{Step, WriteOp};
 
 use super::{Execution, Oracle, refused};
 
@@ -40,7 +40,7 @@ impl Session {
 }
 
 /// The size of the entries in a result, with `overhead` bytes added for each entry.
-fn entry_bytes(success: &Success, overhead: usize) -> usize {
+pub(super) fn entry_bytes(success: &Success, overhead: usize) -> usize {
     let bytes = |entry: &KeyValue| entry.key.len() + entry.value.len() + overhead;
     match success {
         Success::Put { previous, .. } | Success::Delete { previous, .. } => {
@@ -90,7 +90,7 @@ impl Oracle {
             return refused(ErrorCode::Overloaded);
         }
         let window = usize::try_from(window.max(1)).unwrap_or(usize::MAX);
-        let deadline_ms = self.clock_ms + ttl_ms;
+        let deadline_ms = self.clock_ms.saturating_add(ttl_ms);
         let session = Session { ttl_ms, window, deadline_ms, ..Session::default() };
         self.sessions.insert(id, session);
         Ok(Success::Empty)
@@ -100,7 +100,7 @@ impl Oracle {
     pub(super) fn touch(&mut self, session: u64) -> bool {
         let now = self.clock_ms;
         let found = self.sessions.get_mut(&session);
-        found.map(|session| session.deadline_ms = now + session.ttl_ms).is_some()
+        found.map(|session| session.deadline_ms = now.saturating_add(session.ttl_ms)).is_some()
     }
 
     pub(super) fn write(
@@ -168,6 +168,14 @@ impl Oracle {
         Some((session.token, *number, *id))
     }
 
+    /// Each session's number, its token, and the highest id that it knows.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = (u64, u64, u64)> {
+        self.sessions.iter().map(|(number, session)| {
+            let newest = session.replies.last_key_value().map(|(id, _)| *id);
+            (*number, session.token, newest.unwrap_or(session.forgotten))
+        })
+    }
+
     /// Whether the session exists, and a token has opened it.
     pub(crate) fn has_owner(&self, session: u64) -> bool {
         self.sessions.get(&session).is_some_and(|session| session.token != 0)
@@ -181,7 +189,7 @@ impl Oracle {
 }
 
 /// Whether two writes are the same request. A node draws a new number for each attempt at a grant,
-/// and gives each attempt at a write to a queue its own time.
+/// gives each attempt at a write to a queue its own time, and adds the steps that have no result.
 fn is_same(first: &WriteOp, repeat: &WriteOp) -> bool {
     match (first, repeat) {
         (
@@ -192,9 +200,22 @@ fn is_same(first: &WriteOp, repeat: &WriteOp) -> bool {
             let [first, repeat] = [first, repeat].map(|op| {
                 let mut op = op.clone();
                 op.set_time(|| 0);
+                keep_steps_with_results(&mut op);
                 op
             });
             first == repeat
+        }
+    }
+}
+
+fn keep_steps_with_results(op: &mut WriteOp) {
+    let WriteOp::Transaction(transaction) = op else { return };
+    for steps in [&mut transaction.success, &mut transaction.failure] {
+        steps.retain(|step| !matches!(step, Step::Abort(_) | Step::Require(_) | Step::LiftLimits));
+        for step in steps {
+            if let Step::Write(op) = step {
+                keep_steps_with_results(op);
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{AccessOp, ItemState, QueueAction, Retries};
-use quorate_state::kv::{Account, Command, Growth, Step, WriteOp};
+use quorate_state::kv::{Account, Command, Growth, StateMachine, Step, WriteOp};
 use serde::Serialize;
 
 use super::queue_items::unused_room;
@@ -32,7 +32,26 @@ pub struct Sizes {
     pub nearly_full: u64,
 }
 
+impl Sizes {
+    /// What a real state reports.
+    pub(crate) fn of(state: &StateMachine) -> Self {
+        let summary = state.summary();
+        Self {
+            account: summary.account,
+            total: summary.size_bytes,
+            reply_limit: summary.reply_limit_bytes,
+            prefixes: state.quotas().map(|(_, it)| (it.size_bytes, it.quota_bytes)).collect(),
+            nearly_full: summary.prefixes_near_quota,
+        }
+    }
+}
+
 impl Oracle {
+    /// What the keys under a prefix count towards its quota.
+    pub(crate) fn size_under(&self, prefix: &[u8]) -> u64 {
+        size(&self.data, prefix)
+    }
+
     /// The sizes after the entry at `index`.
     #[must_use]
     pub fn sizes_at(&self, index: Index) -> Option<&Sizes> {
@@ -62,7 +81,7 @@ impl Oracle {
 
     /// An oracle that has only the keys of a revision, and the present leases.
     pub(crate) fn keys_at(&self, revision: u64) -> Self {
-        let data = if revision > self.writes { self.data.clone() } else { self.data_at(revision) };
+        let data = self.data_at(revision);
         Self { data, writes: revision - 1, leases: self.leases.clone(), ..Self::default() }
     }
 

@@ -1,9 +1,11 @@
 //! The oracle's model of tokens. A revoked token cannot write, and a session belongs to the token
 //! that opened it.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use quorate_protocol::wire::client::{
-    AccessOp, ErrorCode, Grant, OpResult, Role, Success, Token, TokenHash,
+    AccessOp, ErrorCode, Grant, Mode, OpResult, Role, Success, Token, TokenHash,
 };
 use quorate_state::kv::{Command, WriteOp};
 use serde::Serialize;
@@ -16,10 +18,18 @@ fn session_of(command: &Command) -> Option<u64> {
     match command {
         Command::KeepAlive { session }
         | Command::CloseSession { session }
-        | Command::Resolve { session, .. }
-        | Command::Write { session, .. } => Some(*session).filter(|session| *session != 0),
+        | Command::Resolve { session, .. } => Some(*session),
+        Command::Write { session, .. } => Some(*session).filter(|session| *session != 0),
         _ => None,
     }
+}
+
+/// The refusal of a command without a valid token.
+fn not_authenticated(command: &Command) -> OpResult {
+    refused(match session_of(command) {
+        Some(_) => ErrorCode::SessionExpired,
+        None => ErrorCode::Unauthenticated,
+    })
 }
 
 /// Whether a write changes a token, although the grant is not an admin's.
@@ -43,6 +53,44 @@ impl Oracle {
         Stored { token, hash: self.hashes[&number], old_secrets }
     }
 
+    /// Executes an entry's command, which may lack a token.
+    pub(super) fn command_of_anybody(
+        &mut self,
+        execution: &mut Execution,
+        command: Command,
+    ) -> OpResult {
+        let needs_token = matches!(
+            command,
+            Command::OpenSession { .. } | Command::Resolve { .. } | Command::Write { .. }
+        );
+        if needs_token && self.mode == Mode::Require {
+            return not_authenticated(&command);
+        }
+        self.command(execution, command)
+    }
+
+    /// The tokens, with their numbers.
+    pub(crate) fn tokens(&self) -> &BTreeMap<u64, Token> {
+        &self.tokens
+    }
+
+    /// Whether clients need a token.
+    pub(crate) fn mode(&self) -> Mode {
+        self.mode
+    }
+
+    /// Whether a token of another name may manage all tokens for ever.
+    fn has_admin_beside(&self, name: &str) -> bool {
+        self.tokens
+            .values()
+            .any(|it| it.name != name && it.grant == Grant::all() && it.ends_at == 0)
+    }
+
+    /// Whether the cluster could be left without an admin if this token ended.
+    fn is_needed(&self, name: &str) -> bool {
+        self.mode != Mode::Off && !self.has_admin_beside(name)
+    }
+
     pub(super) fn command_by(
         &mut self,
         execution: &mut Execution,
@@ -51,11 +99,7 @@ impl Oracle {
     ) -> OpResult {
         let session = session_of(&command);
         let Some(grant) = self.tokens.get(&token).map(|token| &token.grant) else {
-            let expired = session.is_some();
-            return refused(match expired {
-                true => ErrorCode::SessionExpired,
-                false => ErrorCode::Unauthenticated,
-            });
+            return not_authenticated(&command);
         };
         let asks = matches!(command, Command::Resolve { .. });
         let owner = session.and_then(|session| self.sessions.get(&session)).map(|it| it.token);
@@ -92,7 +136,8 @@ impl Oracle {
     }
 
     pub(super) fn access(&mut self, op: AccessOp, index: u64) -> OpResult {
-        let by = self.tokens.get(&self.caller).map_or_else(Grant::all, |by| by.grant.clone());
+        let anybody = Grant::of(if self.mode == Mode::Off { Role::Admin } else { Role::Operator });
+        let by = self.tokens.get(&self.caller).map_or(anybody, |by| by.grant.clone());
         match op {
             AccessOp::Create { token, hash } => {
                 if !administers(&by, &token.grant) {
@@ -111,6 +156,9 @@ impl Oracle {
                 if !administers(&by, &token.grant) {
                     return refused(ErrorCode::PermissionDenied);
                 }
+                if self.is_needed(&name) {
+                    return refused(ErrorCode::BadRequest);
+                }
                 self.tokens.retain(|_, known| known.name != name);
             }
             AccessOp::Grant { name, role, prefixes } => {
@@ -120,11 +168,18 @@ impl Oracle {
             }
             AccessOp::Rotate { name, hash, old_ends_at, ends_at } => {
                 match self.changeable(&by, &name, ends_at) {
+                    Ok(_) if ends_at != 0 && self.is_needed(&name) => {
+                        return refused(ErrorCode::BadRequest);
+                    }
                     Ok((number, token)) => self.rotate(number, &token, hash, old_ends_at),
                     Err(code) => return refused(code),
                 }
             }
-            AccessOp::Set(_) => return refused(ErrorCode::Internal),
+            AccessOp::Set(_) if by != Grant::all() => return refused(ErrorCode::PermissionDenied),
+            AccessOp::Set(mode) if mode != Mode::Off && !self.has_admin_beside("") => {
+                return refused(ErrorCode::BadRequest);
+            }
+            AccessOp::Set(mode) => self.mode = mode,
         }
         Ok(Success::Put { revision: self.writes + 1, index, previous: None })
     }

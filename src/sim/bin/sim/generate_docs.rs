@@ -135,7 +135,7 @@ fn tortures(ledger: &Ledger) -> String {
 pub(crate) fn claim_ids() -> Vec<&'static str> {
     let audits = quorate_sim::world::AUDITS.map(|(id, _)| id);
     let others =
-        "L1 L2 L3 L4 L5 L6 L7 L8 Q1 Q2 H1 F1 F2 E1 E2 E3 A1 T1 T2 U1 M1 K1 K2 K3 O1 O2 O3 O4 O5 \
+        "L1 L2 L3 L4 L5 L6 L7 L8 Q1 Q2 H1 F1 F2 E1 E2 E3 A1 G1 T1 T2 U1 M1 K1 K2 K3 O1 O2 O3 O4 O5 \
          O6 O7 O8"
             .split(' ');
     let mut ids: Vec<_> = invariants::all().iter().map(|it| it.id()).chain(audits).collect();

@@ -99,6 +99,7 @@ pub(crate) fn claim(id: &str) -> String {
         quorate_sim::users::ID => quorate_sim::users::CLAIM,
         quorate_sim::copy::ID => quorate_sim::copy::CLAIM,
         quorate_sim::appends::ID => quorate_sim::appends::CLAIM,
+        quorate_sim::grammar::ID => quorate_sim::grammar::CLAIM,
         quorate_sim::streams::ID => quorate_sim::streams::CLAIM,
         "H1" => "the order of the log explains every answer and respects real time",
         "L1" => "after healing, there is one leader, replicas agree and every client is answered",

@@ -19,13 +19,7 @@ impl Cluster {
         let Some(state) = process.map(|it| &it.state) else { return };
         let Some(expected) = self.observer.known().oracle.sizes_at(state.applied()) else { return };
         let summary = state.summary();
-        let found = Sizes {
-            account: summary.account,
-            total: summary.size_bytes,
-            reply_limit: summary.reply_limit_bytes,
-            prefixes: state.quotas().map(|(_, it)| (it.size_bytes, it.quota_bytes)).collect(),
-            nearly_full: summary.prefixes_near_quota,
-        };
+        let found = Sizes::of(state);
         let held = [state.session_shares().total(), state.lease_shares().total()];
         if held != [summary.sessions, summary.leases] {
             let what = format!("the tokens on node {node} have {held:?} sessions and leases");
