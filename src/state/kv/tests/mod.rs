@@ -21,7 +21,6 @@ mod hash;
 mod history;
 mod leases;
 mod listings;
-mod model;
 mod numbers;
 mod past;
 mod postponed;
