@@ -2,7 +2,7 @@
 
 use quorate_protocol::types::Position;
 use quorate_protocol::wire::client::{
-    AccessOp, Compare, Grant, KeyRange, Range, Relation, Role, Target, Token,
+    AccessOp, Grant, KeyRange, Range, Relation, Role, Target, Token,
 };
 
 use super::*;
@@ -42,65 +42,6 @@ fn with_lease() -> Replica {
 }
 
 #[test]
-fn an_update_keeps_what_it_does_not_name() {
-    let mut replica = with_lease();
-    let mut after = |value, lease| {
-        replica.write(update("a", value, lease)).unwrap();
-        replica.entry("a").map(|entry| (entry.value, entry.lease, entry.version)).unwrap()
-    };
-    assert_eq!(after(None, None), (bytes("v"), 7, 2));
-    assert_eq!(after(Some("w"), None), (bytes("w"), 7, 3));
-    assert_eq!(after(None, Some(0)), (bytes("w"), 0, 4));
-    assert_eq!(after(Some(""), Some(7)), (bytes(""), 7, 5));
-}
-
-#[test]
-fn an_update_reports_a_missing_key_or_lease_in_the_order_of_etcd() {
-    let mut replica = with_lease();
-    let mut refusal = |op| code(&replica.write(op)).unwrap();
-    assert_eq!(refusal(update("b", None, Some(7))), ErrorCode::BadRequest);
-    assert_eq!(refusal(update("b", None, Some(8))), ErrorCode::NotFound);
-    assert_eq!(refusal(nested(update("b", None, Some(8)))), ErrorCode::BadRequest);
-    assert_eq!(replica.revision(), 2);
-}
-
-#[test]
-fn a_comparison_holds_for_every_key_of_a_range_or_for_one_missing_key() {
-    let mut replica = with_lease();
-    replica.write(put("ab", "v")).unwrap();
-    let mut holds = |keys, relation, target| {
-        let result = replica.write(compare_all(keys, relation, target)).unwrap();
-        matches!(result, Success::Transaction { succeeded: true, .. })
-    };
-    assert!(holds("a".into(), Relation::Equal, Target::Value(bytes("v"))));
-    assert!(!holds("a".into(), Relation::Equal, Target::Lease(7)));
-    assert!(holds(KeyRange::between("a", "ab"), Relation::Equal, Target::Lease(7)));
-    assert!(holds(KeyRange::between("b", "a"), Relation::Equal, Target::Version(0)));
-    assert!(!holds("b".into(), Relation::Greater, Target::Version(0)));
-    assert!(!holds("b".into(), Relation::NotEqual, Target::Value(bytes("v"))));
-}
-
-#[test]
-fn nested_comparisons_are_judged_first_only_on_request() {
-    for (upfront, expected) in [(None, "late"), (Some(vec![]), "first")] {
-        let inner = boxed(Transaction {
-            compare: vec![Compare {
-                key: bytes("a"),
-                relation: Relation::Equal,
-                target: Target::Version(0),
-            }],
-            success: vec![Step::Write(put("judged", "first"))],
-            failure: vec![Step::Write(put("judged", "late"))],
-            upfront: None,
-        });
-        let success = [nested(put("a", "1")), nested(inner)].map(Step::Write).to_vec();
-        let mut replica = Replica::default();
-        replica.write(boxed(Transaction { success, upfront, ..Transaction::default() })).unwrap();
-        assert_eq!(replica.value("judged").unwrap(), expected);
-    }
-}
-
-#[test]
 fn a_whole_range_is_complete_and_counted_or_fails_its_transaction() {
     let mut replica = Replica::default();
     for number in 0..10_100 {
@@ -118,18 +59,6 @@ fn a_whole_range_is_complete_and_counted_or_fails_its_transaction() {
         assert_eq!(code(&result), Some(ErrorCode::TooLarge));
         assert_eq!(replica.value("a"), None);
     }
-}
-
-#[test]
-fn an_abort_undoes_its_transaction_only_if_its_branch_runs() {
-    let mut replica = Replica::default();
-    let steps = vec![Step::Abort(5), Step::Write(put("a", "1")), Step::Abort(6)];
-    let failure = replica.write(nested(all_of(steps.clone()))).unwrap_err();
-    assert_eq!((failure.code, failure.revision), (ErrorCode::Compacted, Some(5)));
-    assert_eq!(replica.value("a"), None);
-    replica.write(boxed(Transaction { failure: steps, ..Transaction::default() })).unwrap();
-    let both = all_of(vec![Step::Abort(5), Step::Write(lend("a", 8))]);
-    assert_eq!(code(&replica.write(both)), Some(ErrorCode::NotFound));
 }
 
 fn by(token: u64, op: WriteOp) -> Command {

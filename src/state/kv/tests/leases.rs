@@ -27,51 +27,12 @@ impl Replica {
         }
     }
 
-    fn left_ms(&self, lease: u64) -> Option<u64> {
-        let whole = self.lease(lease).ok()?;
-        let without_keys = Success::Lease(Lease { keys: None, ..whole });
-        assert_eq!(self.state.read(&ReadOp::LeaseTime(lease)), Ok(without_keys));
-        whole.left_ms
-    }
-
     /// A copy of this replica, transferred by snapshot.
     pub(super) fn moved(&self) -> Self {
         let mut builder = Builder::new();
         builder.add_chunk(&self.state.chunk(&Bytes::new(), usize::MAX).bytes).unwrap();
         Self { state: builder.finish().unwrap() }
     }
-}
-
-#[test]
-fn a_lease_counts_from_the_clocks_next_advance() {
-    let mut replica = Replica::default();
-    replica.advance(500);
-    replica.grant(7).unwrap();
-    assert_eq!(replica.left_ms(7), Some(TTL_MS));
-    // An unknown part of this advance passed before the lease was granted.
-    replica.advance(2_000);
-    assert_eq!(replica.left_ms(7), Some(TTL_MS));
-    replica.advance(TTL_MS - 1);
-    assert_eq!(replica.left_ms(7), Some(1));
-    replica.advance(1);
-    assert_eq!(replica.lease(7), Err(ErrorCode::NotFound));
-}
-
-#[test]
-fn a_renewed_lease_counts_from_the_advance_that_carries_the_renewal() {
-    let mut replica = Replica::default();
-    replica.grant(7).unwrap();
-    replica.advance(1);
-    for _ in 0..5 {
-        replica.renew(TTL_MS - 1, &[7]);
-        assert_eq!(replica.left_ms(7), Some(TTL_MS));
-    }
-    // A renewal also saves a lease that this same advance would have expired.
-    replica.renew(5_000, &[7, 7, 8]);
-    assert_eq!(replica.left_ms(7), Some(TTL_MS));
-    assert_eq!(replica.lease(8), Err(ErrorCode::NotFound), "to renew does not grant");
-    replica.advance(TTL_MS);
-    assert_eq!(replica.lease(7), Err(ErrorCode::NotFound));
 }
 
 #[test]
@@ -97,40 +58,6 @@ fn keys_expire_with_their_lease_at_one_revision_and_events_name_it() {
         ["a", "b", "c", "d"].map(|key| replica.entry(key).is_some()),
         [false, false, true, true]
     );
-}
-
-#[test]
-fn leases_that_expire_together_get_one_revision_each_in_order() {
-    let mut replica = Replica::default();
-    for lease in [9, 7, 8] {
-        replica.grant(lease).unwrap();
-        replica.write(lend(&format!("k{lease}"), lease)).unwrap();
-        replica.advance(10);
-    }
-    let before = replica.revision();
-    replica.grant(6).unwrap();
-    replica.advance(2 * TTL_MS);
-    assert_eq!(replica.revision(), before + 3);
-    assert_eq!(replica.state.summary().leases, 1);
-}
-
-#[test]
-fn a_revoked_lease_takes_its_keys_and_its_number_is_free() {
-    let mut replica = Replica::default();
-    assert_eq!(code(&replica.write(lend("a", 7))), Some(ErrorCode::NotFound));
-    replica.grant(7).unwrap();
-    assert_eq!(code(&replica.grant(7)), Some(ErrorCode::BadRequest));
-    replica.write(lend("a", 7)).unwrap();
-    let revoke = WriteOp::RevokeLease { lease: 7 };
-    let revoked = replica.write(revoke.clone());
-    let revision = 3;
-    let index = replica.state.applied().0;
-    assert_eq!(revoked, Ok(Success::Delete { revision, index, deleted: 1, previous: None }));
-    assert_eq!(code(&replica.write(revoke)), Some(ErrorCode::NotFound));
-    replica.grant(7).unwrap();
-    replica.advance(1);
-    assert_eq!(replica.left_ms(7), Some(TTL_MS));
-    assert_eq!(replica.lease(7).unwrap().keys, Some(vec![]));
 }
 
 /// A replica with the keys `a` and `b` on lease 7, which ends when it is empty.

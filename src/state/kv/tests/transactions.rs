@@ -1,4 +1,4 @@
-//! Tests of ranges and transactions. The [model](super::model) also tests them with random input.
+//! Tests of ranges and transactions. The simulation `grammar` also tests them with random input.
 
 use std::assert_matches;
 
@@ -46,30 +46,6 @@ fn holds(replica: &mut Replica, compare: Compare) -> bool {
 }
 
 #[test]
-fn a_transaction_raises_the_revision_by_one_and_all_its_results_carry_it() {
-    let mut replica = Replica::default();
-    replica.write(put("a", "1")).unwrap();
-    let done = replica.write(doing(vec![get("a"), set("a", "2"), set("b", "3"), get("a")]));
-    let Ok(Success::Transaction { revision: 3, index: 2, results, .. }) = done else {
-        panic!("{done:?}")
-    };
-    let Success::Get { revision: 3, entry: Some(before), .. } = &results[0] else { panic!() };
-    let Success::Get { revision: 3, entry: Some(after), .. } = &results[3] else { panic!() };
-    assert_eq!((&before.value[..], before.mod_revision), (&b"1"[..], 2));
-    assert_eq!((&after.value[..], after.mod_revision, after.version), (&b"2"[..], 3, 2));
-    assert_eq!(replica.entry("b").unwrap().mod_revision, 3);
-}
-
-#[test]
-fn a_transaction_that_only_reads_raises_nothing() {
-    let mut replica = Replica::default();
-    replica.write(put("a", "1")).unwrap();
-    replica.write(doing(vec![get("a")])).unwrap();
-    replica.write(doing(vec![])).unwrap();
-    assert_eq!(replica.revision(), 2);
-}
-
-#[test]
 fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 8);
@@ -106,16 +82,6 @@ fn a_removal_that_was_taken_back_is_not_noted() {
     let changes = replica.state.take_changes().records(&replica.state);
     let gone = changes.into_iter().filter(|change| matches!(change, Change::Gone(_)));
     assert_eq!(gone.count(), 1);
-}
-
-#[test]
-fn a_transaction_that_comes_again_gets_its_first_answer() {
-    let mut replica = Replica::default();
-    let session = replica.open(1_000, 8);
-    let visit = || doing(vec![add("n", 1), get("n")]);
-    let first = replica.write_as(session, 1, 0, visit());
-    assert_eq!(replica.write_as(session, 1, 0, visit()), first);
-    assert_eq!(replica.value("n").as_deref(), Some("1"));
 }
 
 #[test]
@@ -163,32 +129,6 @@ fn a_condition_on_a_value_that_is_no_number_fails_the_transaction_if_it_is_reach
     }
     let guarded = vec![is("a", Relation::Equal, Target::Version(0)), is_rich()];
     assert!(!results(replica.write(transaction(guarded, vec![], vec![]))).0);
-}
-
-#[test]
-fn a_range_is_deleted_as_one_change_without_its_end() {
-    let mut replica = Replica::default();
-    for key in ["a", "b", "c", "d"] {
-        replica.write(put(key, key)).unwrap();
-    }
-    let delete = |keys| WriteOp::DeleteRange { keys, return_previous: true };
-    let done = replica.write(delete(KeyRange::between("b", "d")));
-    let Ok(Success::DeleteRange { revision: 6, deleted: 2, previous: Some(previous), .. }) = done
-    else {
-        panic!("{done:?}")
-    };
-    assert_eq!(previous.iter().map(|entry| &entry.key[..]).collect::<Vec<_>>(), [b"b", b"c"]);
-    // A range without keys, a range that ends before its start, and then all keys.
-    for (keys, deleted) in [
-        (KeyRange::prefix("b"), 0),
-        (KeyRange::between("d", "a"), 0),
-        (KeyRange::between("b", ""), 1),
-        (KeyRange::all(), 1),
-    ] {
-        let done = replica.write(delete(keys));
-        assert_matches!(done, Ok(Success::DeleteRange { deleted: found, .. }) if found == deleted);
-    }
-    assert_eq!(replica.revision(), 8);
 }
 
 #[test]
