@@ -73,7 +73,7 @@ impl Small {
             Self::Users | Self::Appends => 500,
             Self::Copy | Self::Streams => 750,
             Self::Takeover => 30_000,
-            Self::Grammar => 1_000,
+            Self::Grammar => 300,
         }
     }
 
