@@ -1,4 +1,5 @@
-//! A connection's writes keep their order while they wait for room for their answers.
+//! A connection's writes keep their order while they wait for room for their answers. These tests
+//! show that a real node makes them wait, and goes on. `src/core/connection/tests.rs` has the rules.
 
 use std::assert_matches;
 use std::ops::RangeInclusive;
@@ -8,7 +9,7 @@ use quorate_client::Client;
 use quorate_harness::Cluster;
 use quorate_harness::raw::Socket;
 use quorate_protocol::wire::client::{
-    KeyRange, Op, Put, Range, Resolved, Success, Transaction, decode_success,
+    KeyRange, Op, Put, Range, Success, Transaction, decode_success,
 };
 
 use super::{builder, hold_log, setup};
@@ -67,42 +68,6 @@ async fn a_short_write_waits_behind_long_ones_and_a_resent_one_goes_before_highe
     barrier(&mut socket, LISTS + 4).await;
     cluster.disk(1).release();
     assert_executed_in_order(&mut socket, 1..=LISTS + 3).await;
-}
-
-#[tokio::test]
-async fn a_write_whose_list_has_grown_during_its_wait_keeps_its_place() {
-    let (cluster, _client) = small_node().await;
-    let (mut other, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
-    let (mut socket, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
-    hold_log(&cluster, 1);
-    // These keys are applied after the lists have arrived, and before any of them is answered.
-    let key = |number| format!("{:.<4000}", format!("growing/{number}")).into();
-    let puts = (1..=250).map(|id| (id, Op::Put(Put { key: key(id), ..Put::default() })));
-    other.send(&Vec::from_iter(puts)).await;
-    barrier(&mut other, 251).await;
-    send_listings(&mut socket, 1..=LISTS, "long/").await;
-    send_listings(&mut socket, LISTS + 1..=2 * LISTS, "growing/").await;
-    barrier(&mut socket, 2 * LISTS + 1).await;
-    cluster.disk(1).release();
-    assert_executed_in_order(&mut socket, 1..=2 * LISTS).await;
-}
-
-#[tokio::test]
-async fn neither_resolve_nor_bye_overtakes_a_write_that_waits() {
-    let (cluster, _client) = small_node().await;
-    let (mut socket, session) = Socket::in_session(cluster.endpoint(1), None).await;
-    hold_log(&cluster, 1);
-    send_listings(&mut socket, 1..=LISTS, "long/").await;
-    send_listings(&mut socket, LISTS + 1..=LISTS + 1, "none/").await;
-    let resolve = Op::Resolve { session, id: LISTS + 1 };
-    socket.send(&[(LISTS + 2, resolve.clone()), (LISTS + 3, Op::Bye)]).await;
-    barrier(&mut socket, LISTS + 4).await;
-    cluster.disk(1).release();
-    // An early `resolve` would bar the last write, and an early `bye` would end its session.
-    assert_executed_in_order(&mut socket, 1..=LISTS + 1).await;
-    let resolved = decode_success(&resolve, &socket.reply(LISTS + 2).await.unwrap()).unwrap();
-    assert_matches!(resolved, Success::Resolved(it) if matches!(*it, Resolved::Executed(Ok(_))));
-    socket.reply(LISTS + 3).await.unwrap();
 }
 
 #[tokio::test]

@@ -25,6 +25,8 @@ mod hello;
 mod host;
 mod requests;
 mod rights_check;
+#[cfg(test)]
+mod tests;
 mod unanswered;
 mod waiting;
 
