@@ -296,22 +296,6 @@ fn stored_entries_that_a_node_would_refuse_keep_their_effect() {
     }
 }
 
-#[test]
-fn a_token_for_one_lock_cannot_revoke_a_nested_lock() {
-    let mut replica = Replica::default();
-    let grant = Grant { role: Role::Writer, prefixes: vec![ResourceKind::Lock.only("a").unwrap()] };
-    let token = Token { name: "a".to_owned(), grant, ends_at: 0 };
-    replica.access(AccessOp::Create { token, hash: [1; 32] }).unwrap();
-    let token = replica.state.applied().0;
-    for (lease, key, is_own) in [(1, "lock/a/1", true), (2, "lock/a/b/2", false)] {
-        replica.write(WriteOp::GrantLease { lease, ttl_ms: 9_000 }).unwrap();
-        let (key, value) = (bytes(key), bytes(""));
-        replica.write(WriteOp::Put { key, value, lease, return_previous: false }).unwrap();
-        let revoked = replica.by(token, write(0, 0, WriteOp::RevokeLease { lease }));
-        assert_eq!(revoked.is_ok(), is_own, "{revoked:?}");
-    }
-}
-
 impl Replica {
     fn reach_level_6(&mut self) {
         self.apply(&Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }).unwrap();

@@ -1,5 +1,9 @@
 //! The quotas of prefixes.
 
+use std::collections::BTreeMap;
+
+use quorate_draw::cases;
+
 use super::*;
 use crate::kv::Jump;
 
@@ -58,14 +62,39 @@ fn small_overwrites_have_a_reserve_even_if_the_quota_is_set_below_the_size() {
 }
 
 #[test]
-fn a_key_counts_towards_every_quota_whose_prefix_it_has() {
-    let mut replica = Replica::default();
-    for (prefix, limit) in [("a", 3_000), ("a/a", 9_000), ("a/b/", 1_500), ("a/b/a", 9_000)] {
-        assert!(replica.takes(quota(prefix, limit)));
-    }
-    assert!(replica.takes(sized("a/b/c", 1_000)) && !replica.takes(sized("a/b/a", 600)));
-    assert!(replica.takes(sized("a/a", 2_000)) && !replica.takes(sized("a/a1", 600)));
-    assert_eq!(replica.sizes(), [3_000, 2_000, 1_000, 0]);
+fn a_key_counts_towards_every_quota_whose_prefix_it_has_and_fits_up_to_the_last_byte() {
+    cases(100, |draw| {
+        let mut replica = Replica::default();
+        let (mut limits, mut sizes) = (BTreeMap::new(), BTreeMap::<String, u64>::new());
+        for _ in 0..30 {
+            let name = draw.near_text(&["a", "a/", "a/b/", "a/b/a", "a0"]);
+            let used = |prefix: &String, sizes: &BTreeMap<String, u64>| -> u64 {
+                sizes.iter().filter(|it| it.0.starts_with(prefix)).map(|it| it.1).sum()
+            };
+            if name.is_empty() {
+                continue;
+            } else if draw.one_in(3) {
+                let limit = draw.pick(&[0, 1_000, 2_500, 4_000]);
+                assert!(replica.takes(quota(&name, limit)));
+                limits.insert(name, limit);
+                limits.retain(|_, limit| *limit > 0);
+            } else if sizes.remove(&name).is_some() {
+                assert!(replica.takes(delete(&name)));
+            } else {
+                let own = limits.iter().filter(|it| name.starts_with(it.0));
+                let room =
+                    own.map(|(prefix, limit)| limit.saturating_sub(used(prefix, &sizes))).min();
+                let size = if draw.flag() { draw.around(room.unwrap_or(0)).max(500) } else { 500 };
+                let fits = room.is_none_or(|room| size <= room);
+                let put = sized(&name, size.try_into().unwrap());
+                let op = if draw.flag() { put } else { if_a_exists(vec![put.clone()], vec![put]) };
+                assert_eq!(replica.takes(op), fits, "{name} of {size}: {limits:?} {sizes:?}");
+                sizes.extend(fits.then_some((name, size)));
+            }
+            let expected = Vec::from_iter(limits.keys().map(|prefix| used(prefix, &sizes)));
+            assert_eq!(replica.sizes(), expected, "{limits:?} {sizes:?}");
+        }
+    });
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! etcd's users and roles: each change, each refusal, and the rights that follow.
 
 use quorate_protocol::types::TokenId;
-use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Token};
 
 use super::*;
@@ -33,7 +32,7 @@ fn password(salt: u8, passes: u32, has_bcrypt: bool) -> Password {
 }
 
 /// User 1 is root, and user 3 is ann, who has the role `app`.
-fn enabled(more: impl IntoIterator<Item = UserOp>) -> Access {
+pub(super) fn enabled(more: impl IntoIterator<Item = UserOp>) -> Access {
     let first = [
         user("root", UserChange::Add(None)),
         user("root", UserChange::Grant("root".into())),
@@ -75,35 +74,6 @@ fn a_change_is_refused_for_its_reason_or_counts_if_it_changes_something() {
         assert_eq!(changed.map_err(|failure| Refusal::of(&failure).unwrap()), expected);
     }
     assert_eq!(Users::default().after(1, UserOp::Enable), Err(Refusal::NoRootUser));
-}
-
-#[test]
-fn a_permission_covers_one_key_a_range_or_all_keys_from_one() {
-    for (keys, covered) in [
-        (keys("b", ""), [false, true, false, false]),
-        (keys("b", "c"), [false, true, true, false]),
-        (keys("b", "\0"), [false, true, true, true]),
-        (keys("\0", "\0"), [true; 4]),
-    ] {
-        for (permission, reads, writes) in [
-            (Permission::Read, true, false),
-            (Permission::Write, false, true),
-            (Permission::ReadWrite, true, true),
-        ] {
-            let access = enabled([role("app", RoleChange::Grant(keys.clone(), permission))]);
-            let may = |need: fn(Bytes) -> Need| {
-                ["a", "b", "b1", "c"].map(|key| {
-                    access.rights(TokenId::new(3).unwrap()).unwrap().meets(&need(bytes(key)))
-                })
-            };
-            assert_eq!(may(Need::ReadKey), covered.map(|it| it && reads));
-            assert_eq!(may(Need::WriteKey), covered.map(|it| it && writes));
-            // Reports leave out the keys that their caller may not read.
-            let rights = access.rights(TokenId::new(3).unwrap()).unwrap();
-            let shown = ["a", "b", "b1", "c"].map(|key| rights.may_read(key.as_bytes()));
-            assert_eq!(shown, may(Need::ReadKey));
-        }
-    }
 }
 
 #[test]

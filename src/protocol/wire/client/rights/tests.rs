@@ -1,33 +1,14 @@
-//! Which keys and needs a grant covers, and how a refusal reads.
+//! The forms of keys and grants, and how a refusal reads. `src/state/kv/tests/rights` has the model
+//! of what each grant covers.
 
 use bytes::Bytes;
+use quorate_draw::both_ways;
 
 use super::*;
-use crate::wire::client::{ErrorCode, Token};
+use crate::wire::client::{ErrorCode, QueuePart, Token, is_wait_queue_key};
 
 fn grant(role: Role, prefix: &str) -> Grant {
     Grant { role, prefixes: vec![Bytes::copy_from_slice(prefix.as_bytes())] }
-}
-
-#[test]
-fn a_range_that_leaves_the_prefix_is_refused_at_either_end() {
-    let app = grant(Role::Reader, "app/");
-    for (start, end, is_within) in [
-        ("app/a", "app/b", true),
-        ("app/", "app0", true),
-        ("app/a", "", false),
-        ("app/a", "app1", false),
-        ("app", "app/b", false),
-        ("", "app/b", false),
-        ("", "", false),
-    ] {
-        assert_eq!(app.has(&KeyRange::between(start, end)), is_within, "{start} to {end}");
-    }
-    for (prefix, is_within) in [("app/", true), ("app/x", true), ("app", false), ("", false)] {
-        assert_eq!(app.has(&KeyRange::prefix(prefix)), is_within, "{prefix}");
-    }
-    let last = Grant { prefixes: vec![Bytes::from_static(b"\xff")], ..app };
-    assert!(last.has(&KeyRange::between(&b"\xff\x01"[..], "")), "there is nothing behind");
 }
 
 #[test]
@@ -51,80 +32,6 @@ fn a_refusal_shows_keys_as_one_short_line() {
     assert_eq!(failure.code, ErrorCode::PermissionDenied);
     assert!(failure.message.starts_with("token \"ann\" (reader of \"app/\") may not read \"x\\n"));
     assert!(failure.message.len() < 200 && !failure.message.contains(char::is_control));
-}
-
-fn only(kind: ResourceKind, name: &str) -> Grant {
-    Grant { role: Role::Admin, prefixes: vec![kind.only(name).unwrap()] }
-}
-
-#[test]
-fn a_grant_of_a_queue_or_a_lock_covers_its_keys_and_none_of_a_neighbour() {
-    let of_queue = |name: &str| {
-        let item = format!("queue/{name}/{:019}", 7);
-        let parts = ["", "/taker", "/note", "/origin", "/due-001800000000000"];
-        parts.map(|part| format!("{item}{part}")).into_iter().chain([format!("queue/{name}")])
-    };
-    let of_lock = |name: &str| vec![format!("lock/{name}/{:016x}", 171), format!("lock/{name}/ab")];
-    let (queue, lock) = (only(ResourceKind::Queue, "mail"), only(ResourceKind::Lock, "mail"));
-    let election = only(ResourceKind::Election, "mail");
-    for name in
-        "mail mail/dead mail-payroll mail/x mail/7 mail/ mai mail/taker mail/deadly mail/dead/x"
-            .split(' ')
-    {
-        for key in of_queue(name) {
-            assert_eq!(
-                queue.has_key(key.as_bytes()),
-                ["mail", "mail/dead"].contains(&name),
-                "{key}"
-            );
-            assert!(!lock.has_key(key.as_bytes()), "{key}");
-        }
-        for key in of_lock(name) {
-            let single = KeyRange::between(key.clone(), format!("{key}\0"));
-            assert_eq!(
-                [lock.has_key(key.as_bytes()), lock.has(&single)],
-                [name == "mail"; 2],
-                "{key}"
-            );
-            assert!(!election.has_key(key.as_bytes()), "{key}");
-        }
-    }
-}
-
-#[test]
-fn a_grant_of_a_queue_or_a_lock_reads_its_listing_and_deletes_no_range() {
-    let (queue, lock) = (only(ResourceKind::Queue, "mail"), only(ResourceKind::Lock, "mail"));
-    let (items, places) =
-        (KeyRange::between("queue/mail/0", "queue/mail/:"), KeyRange::prefix("lock/mail/"));
-    for (grant, keys, is_listing) in [
-        (&queue, items.behind(b"queue/mail/0007"), true),
-        (&queue, items, true),
-        (&queue, KeyRange::between("queue/mail/dead/0", "queue/mail/dead/:"), true),
-        (&queue, KeyRange::prefix("queue/mail"), false),
-        (&queue, KeyRange::prefix("queue/mail/"), false),
-        (&queue, KeyRange::between("queue/mail", "queue/mail/:"), false),
-        (&queue, KeyRange::between("queue/mail/0", ""), false),
-        (&queue, KeyRange::between("queue/mail/x/0", "queue/mail/x/:"), false),
-        (&lock, places.behind(b"lock/mail/ab"), true),
-        (&lock, KeyRange::between("lock/mail/", "lock/mail/ab"), true),
-        (&lock, places, true),
-        (&lock, KeyRange::prefix("lock/mail"), false),
-        (&lock, KeyRange::prefix("lock/mail/x/"), false),
-    ] {
-        assert_eq!(grant.meets(&Need::Read(keys.clone())), is_listing, "{keys:?}");
-        assert!(!grant.meets(&Need::Write(keys.clone())), "{keys:?}");
-    }
-}
-
-#[test]
-fn a_queue_is_granted_only_by_an_admin_that_has_all_of_it() {
-    let queue = only(ResourceKind::Queue, "mail");
-    assert!(queue.includes(&queue) && grant(Role::Admin, "queue/mail").includes(&queue));
-    assert!(!grant(Role::Admin, "queue/mail/").includes(&queue), "it lacks the counter");
-    assert!(grant(Role::Admin, "lock/mail/").includes(&only(ResourceKind::Lock, "mail")));
-    for more in [grant(Role::Reader, "queue/mail"), only(ResourceKind::Queue, "mail/x")] {
-        assert!(!queue.includes(&more), "{more:?}");
-    }
 }
 
 #[test]
@@ -156,30 +63,6 @@ fn a_monitor_has_no_key_and_belongs_to_no_team() {
     assert!(!monitor.has_key(b"a") && !monitor.has(&KeyRange::prefix("a")));
     assert!(Grant::all().includes(&monitor) && !grant(Role::Admin, "a/").includes(&monitor));
     assert!(grant(Role::Monitor, "a/").validate().is_err());
-}
-
-#[test]
-fn a_listing_shows_no_key_of_a_nested_name() {
-    let (queue, lock) = (only(ResourceKind::Queue, "mail"), only(ResourceKind::Lock, "mail"));
-    let items = KeyRange::between("queue/mail/0", "queue/mail/:");
-    let of_queue = queue.listing(&items).unwrap();
-    let of_lock = lock.listing(&KeyRange::prefix("lock/mail/")).unwrap();
-    for (listing, key, is_shown) in [
-        (of_queue, "queue/mail/0000000000000000007", true),
-        (of_queue, "queue/mail/0000000000000000007/taker", true),
-        (of_queue, "queue/mail/0000000000000000007/due-001800000000000", true),
-        (of_queue, "queue/mail/0000000000000000007/note", true),
-        (of_queue, "queue/mail/0000000000000000007/origin", true),
-        (of_queue, "queue/mail/2/0000000000000000007/note", false),
-        (of_queue, "queue/mail/2", false),
-        (of_queue, "queue/mail/2/0000000000000000007", false),
-        (of_lock, "lock/mail/00000000000000ab", true),
-        (of_lock, "lock/mail/-ab", true),
-        (of_lock, "lock/mail/x/00000000000000ab", false),
-    ] {
-        assert_eq!(listing.shows(key.as_bytes()), is_shown, "{key}");
-    }
-    assert_eq!(queue.widened(None, &["queue/".into()]).unwrap().listing(&items), None);
 }
 
 #[test]
@@ -222,4 +105,46 @@ fn a_grant_is_widened_and_never_narrowed() {
     assert!(Grant::of(Role::Backup).widened(Some(Role::Writer), &[]).is_err());
     let many: Vec<Bytes> = (0..Token::PREFIXES).map(|it| format!("{it}/").into()).collect();
     assert!(app.widened(None, &many[1..]).is_ok() && app.widened(None, &many).is_err());
+}
+
+fn number(text: &str, digits: usize) -> Option<u64> {
+    text.parse().ok().filter(|it| format!("{it:0digits$}") == text && text.len() == digits)
+}
+
+#[test]
+fn a_key_belongs_to_a_queue_or_a_lock_only_in_the_exact_form() {
+    both_ways(10_000, |draw| {
+        let start =
+            draw.near_text(&["queue/a/", "queue/a/b/", "lock/a/", "election/a/b/", "queue/"]);
+        let middle =
+            draw.near_text(&["0000000000000000007", "0000000000000000007", "00000000000000af"]);
+        let due = ["/due-001800000000000", "/due-000000000000000"];
+        let key = start
+            + &middle
+            + &draw.near_text(&["", "", "/taker", "/note", "/origin", due[0], due[1]]);
+        let parts: Vec<_> = key.split('/').collect();
+        let (last, rest) = parts.split_last().unwrap();
+        let (path, part) = match (*last, last.strip_prefix("due-").and_then(|it| number(it, 15))) {
+            ("taker", _) => (rest, QueuePart::Claim),
+            ("note", _) => (rest, QueuePart::Note),
+            ("origin", _) => (rest, QueuePart::Origin),
+            (_, Some(time @ 1..)) => (rest, QueuePart::Delayed(time)),
+            _ => (&parts[..], QueuePart::Item),
+        };
+        let expected = match path {
+            ["queue", name @ .., item] if !name.is_empty() => {
+                number(item, 19).map(|number| (name.join("/"), number, part))
+            }
+            _ => None,
+        };
+        let found = QueueKey::parse(key.as_bytes());
+        assert_eq!(found.map(|it| (it.queue.to_owned(), it.number, it.part)), expected, "{key}");
+        assert!(found.is_none_or(|it| it.to_bytes() == key), "{key}");
+
+        let is_place = last.len() == 16 && last.chars().all(|it| "0123456789abcdef".contains(it));
+        let is_contender = matches!(parts[..], ["lock" | "election", _, .., _]) && is_place;
+        let is_claim = expected.is_some() && part == QueuePart::Claim;
+        assert_eq!(is_wait_queue_key(key.as_bytes()), is_contender || is_claim, "{key}");
+        expected.is_some() || is_contender
+    });
 }
