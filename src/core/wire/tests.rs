@@ -3,14 +3,21 @@
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
+use quorate_draw::{Coverage, variants};
 
+use crate::wire::forward::{Decoder, Encoder, Request};
 use crate::wire::peer::{
-    Challenge, Handshake, PeerHello, Refused, RefusedWhy, SEAL_BYTES, decode_handshake,
-    decode_messages, encode_handshake, encode_message, seal_of,
+    Challenge, Handshake, PeerHello, Refused, RefusedWhy, SEAL_BYTES, SnapshotMessage,
+    decode_handshake, decode_messages, decode_snapshot, encode_handshake, encode_message,
+    encode_snapshot, seal_of,
 };
+use crate::write_order::WritePosition;
 use quorate_protocol::types::{
-    ClusterId, Entry, Index, Member, Membership, NodeId, Payload, Position, Term,
+    ClusterId, Entry, Index, Member, MemberRole, Membership, NodeId, Payload, Position, Term,
 };
+use quorate_protocol::wire::client::Admin;
 use quorate_raft::{AppendOutcome, Bid, Message, Offer, PriorityStep, Shortcut, Trouble};
 
 fn blob() -> impl Strategy<Value = Bytes> {
@@ -21,14 +28,40 @@ fn position() -> impl Strategy<Value = Position> {
     any::<(u64, u64)>().prop_map(|(term, index)| Position { term: Term(term), index: Index(index) })
 }
 
+fn nodes() -> impl Strategy<Value = Vec<NodeId>> {
+    prop::collection::vec(any::<u64>().prop_map(NodeId), 0..3)
+}
+
+fn priority_step() -> impl Strategy<Value = PriorityStep> {
+    use PriorityStep::{Chosen, Echo, Probe, Wanted};
+    let trouble = prop::sample::select(vec![Trouble::None, Trouble::Minor, Trouble::Severe]);
+    let bid = (any::<(u16, bool, bool)>(), nodes(), trouble).prop_map(
+        |((priority, is_fit, is_caught_up), reaches, trouble)| {
+            PriorityStep::Bid(Box::new(Bid { priority, is_fit, is_caught_up, reaches, trouble }))
+        },
+    );
+    prop_oneof![prop::sample::select(vec![Probe, Echo, Chosen, Wanted]), bid]
+}
+
 fn entry() -> impl Strategy<Value = Entry> {
-    let member = (any::<u64>(), ".{0,20}", ".{0,20}")
-        .prop_map(|(id, peer, client)| Member::voter(NodeId(id), peer, client));
-    let members = prop::collection::vec(member, 0..4);
+    use MemberRole::{Learner, Leaving, Standby, Voter};
+    let role = prop::sample::select(vec![Voter, Learner, Standby, Leaving]);
+    let member = (any::<[u64; 2]>(), ".{0,20}", ".{0,20}", role, "[a-zé]{0,2}").prop_map(
+        |([id, added], peer, client, role, name)| Member {
+            id: NodeId(id),
+            peer,
+            client,
+            role,
+            added: Index(added),
+            name,
+        },
+    );
+    let membership = (prop::collection::vec(member, 0..4), nodes(), nodes())
+        .prop_map(|(members, outgoing, removed)| Membership { members, outgoing, removed });
     let payload = prop_oneof![
         Just(Payload::Noop),
         blob().prop_map(Payload::Command),
-        members.prop_map(|members| Payload::Membership(Membership::of(members))),
+        membership.prop_map(Payload::Membership),
     ];
     (position(), payload).prop_map(|(Position { term, index }, payload)| Entry {
         term,
@@ -47,11 +80,11 @@ fn message() -> impl Strategy<Value = Message> {
             entries,
         },
     );
-    let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..21).prop_map(
-        |([term, index, round], last, granted, kind)| {
+    let small = (any::<[u64; 4]>(), position(), any::<bool>(), nodes(), priority_step(), 0..21)
+        .prop_map(|([term, index, commit, round], last, granted, voters, step, kind)| {
             let term = Term(term);
             let prev = Index(index);
-            let commit = Index(index);
+            let commit = Index(commit);
             let accepted = AppendOutcome::Accepted(last.index);
             let rejected = AppendOutcome::Rejected(last);
             match kind {
@@ -71,28 +104,15 @@ fn message() -> impl Strategy<Value = Message> {
                 13 => Message::Shortcut { term, step: Shortcut::Ask(round) },
                 14 => Message::Shortcut { term, step: Shortcut::Confirm(round) },
                 15 => {
-                    let offer = Offer { index: last.index, commit, voters: vec![NodeId(round)] };
+                    let offer = Offer { index: last.index, commit, voters };
                     Message::Shortcut { term, step: Shortcut::Offer(round, Box::new(offer)) }
                 }
-                16 => Message::Priority { term, step: PriorityStep::Probe },
-                17 => {
-                    let reaches = vec![NodeId(round)];
-                    let trouble = if granted { Trouble::Severe } else { Trouble::None };
-                    let bid = Bid {
-                        priority: 300,
-                        is_fit: granted,
-                        is_caught_up: true,
-                        reaches,
-                        trouble,
-                    };
-                    Message::Priority { term, step: PriorityStep::Bid(Box::new(bid)) }
-                }
+                16 | 17 => Message::Priority { term, step },
                 18 => Message::FastHeartbeat { term, commit, round },
                 19 => Message::FastHeartbeatReply { term, round },
                 _ => Message::AppendEntries { term, prev: last, commit, entries: vec![] },
             }
-        },
-    );
+        });
     prop_oneof![append, small]
 }
 
@@ -151,6 +171,87 @@ fn handshake() -> impl Strategy<Value = Handshake> {
         Just(Handshake::Welcome),
         (refused, ".{0,60}").prop_map(|(why, reason)| Handshake::Refused(Refused { why, reason })),
     ]
+}
+
+fn snapshot_message() -> impl Strategy<Value = SnapshotMessage> {
+    prop_oneof![
+        (position(), any::<u64>())
+            .prop_map(|(position, records)| SnapshotMessage::Offer { position, records }),
+        blob().prop_map(SnapshotMessage::Piece),
+        blob().prop_map(SnapshotMessage::Next),
+        Just(SnapshotMessage::Done),
+        Just(SnapshotMessage::Installing),
+        ".{0,30}".prop_map(SnapshotMessage::Refused),
+    ]
+}
+
+fn forwarded() -> impl Strategy<Value = Request> {
+    let addresses = any::<(String, String, Option<String>, Option<String>)>();
+    let admin =
+        (any::<(u64, bool)>(), addresses, 0..6).prop_map(|((id, flag), addresses, kind)| {
+            let (id, (peer, client, new_peer, new_client)) = (NodeId(id), addresses);
+            Request::Admin(match kind {
+                0 => Admin::AddMember { id, peer, client, standby: flag },
+                1 => Admin::PromoteMember { id, force: flag },
+                2 => Admin::RemoveMember { id, force: flag },
+                3 => Admin::MoveMember { id, peer: new_peer, client: new_client },
+                4 => Admin::TransferLeadership { to: id },
+                _ => Admin::Snapshot,
+            })
+        });
+    let ordered = (any::<(u64, Option<(u64, u64, bool)>)>(), blob()).prop_map(
+        |((connection, place), command)| {
+            let place =
+                place.map(|(id, acked, in_session)| WritePosition { id, acked, in_session });
+            Request::Ordered { connection, place, command }
+        },
+    );
+    prop_oneof![
+        blob().prop_map(Request::Propose),
+        any::<u64>().prop_map(Request::Renew),
+        any::<u64>().prop_map(Request::Forget),
+        Just(Request::Status),
+        admin,
+        ordered,
+    ]
+}
+
+/// Reads the first values of a generator, which are the same in each run.
+fn coverage(strategy: &impl Strategy) -> Coverage {
+    let mut runner = TestRunner::deterministic();
+    Coverage::of((0..500).map(|_| strategy.new_tree(&mut runner).unwrap().current()))
+}
+
+#[test]
+fn every_message_of_raft_is_drawn_with_every_field() {
+    let enums = [
+        variants!(Message: PreVote PreVoteReply RequestVote RequestVoteReply AppendEntries
+            AppendEntriesReply Heartbeat HeartbeatReply FastHeartbeat FastHeartbeatReply TimeoutNow
+            ReadIndex ReadIndexReply WantSnapshot Shortcut Priority),
+        variants!(AppendOutcome: Accepted Rejected),
+        variants!(Payload: Noop Command Membership),
+        variants!(MemberRole: Voter Learner Standby Leaving),
+        variants!(Shortcut: Stored Ask Confirm Offer),
+        variants!(PriorityStep: Probe Echo Bid Chosen Wanted),
+        variants!(Trouble: None Minor Severe),
+    ];
+    coverage(&message()).assert_complete(&enums, &[]);
+}
+
+#[test]
+fn every_other_message_between_nodes_is_drawn_with_every_field() {
+    let enums = [
+        variants!(Handshake: Hello Challenge Proof Welcome Refused),
+        variants!(RefusedWhy: Version Cluster Node Removed Incarnation Secret Malformed),
+    ];
+    coverage(&handshake()).assert_complete(&enums, &[]);
+    let enums = [variants!(SnapshotMessage: Offer Piece Next Done Installing Refused)];
+    coverage(&snapshot_message()).assert_complete(&enums, &[]);
+    let enums = [
+        variants!(Request: Propose Renew Admin Status Ordered Forget),
+        variants!(Admin: AddMember PromoteMember RemoveMember MoveMember TransferLeadership Snapshot),
+    ];
+    coverage(&forwarded()).assert_complete(&enums, &[]);
 }
 
 /// Encodes a message with serde, which defines the wire format.
@@ -233,6 +334,21 @@ proptest! {
     #[test]
     fn handshakes_come_back(handshake in handshake()) {
         prop_assert_eq!(decode_handshake(&encode_handshake(&handshake)), Ok(handshake));
+    }
+
+    #[test]
+    fn the_messages_of_a_snapshot_come_back(message in snapshot_message()) {
+        prop_assert_eq!(decode_snapshot(&encode_snapshot(&message)), Ok(message));
+    }
+
+    #[test]
+    fn forwarded_requests_come_back_in_order(
+        requests in prop::collection::vec((any::<u64>(), forwarded()), 0..6),
+    ) {
+        let mut decoder = Decoder::default();
+        let messages = Encoder::default().requests(&requests);
+        let read: Vec<_> = messages.iter().flat_map(|it| decoder.requests(it).unwrap()).collect();
+        prop_assert_eq!(read, requests);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
+use quorate_draw::{Coverage, variants};
 
 use super::*;
 use crate::wire::client::{
@@ -12,7 +13,29 @@ use crate::wire::client::{
 };
 
 fn blob(min: usize) -> impl Strategy<Value = Bytes> {
-    prop::collection::vec(any::<u8>(), min..300).prop_map(Bytes::from)
+    let lengths = prop_oneof![3 => min..4, 1 => min..300];
+    (lengths, any::<[u8; 5]>())
+        .prop_map(|(length, bytes)| bytes.into_iter().cycle().take(length).collect())
+}
+
+/// Favours 0, which an encoder may leave out, and the numbers at which MessagePack's forms change.
+fn number() -> BoxedStrategy<u64> {
+    let edge = (0..64u32, 0..2u64).prop_map(|(bits, less)| (1u64 << bits) - less);
+    prop_oneof![Just(0), 0..300u64, edge, any::<u64>()].boxed()
+}
+
+fn numbers<const N: usize>() -> impl Strategy<Value = [u64; N]> {
+    prop::array::uniform(number())
+}
+
+fn signed() -> impl Strategy<Value = i64> {
+    (number(), any::<bool>())
+        .prop_map(|(bits, flips)| (if flips { !bits } else { bits }).cast_signed())
+}
+
+fn ttl_ms() -> impl Strategy<Value = u64> {
+    let (shortest, longest) = (LeaseOp::SHORTEST_MS, LeaseOp::LONGEST_MS);
+    prop_oneof![Just(shortest), Just(QueueOp::DEFAULT_TTL_MS), Just(longest), shortest..longest]
 }
 
 fn option<T: Clone + std::fmt::Debug + 'static>(
@@ -25,55 +48,89 @@ fn hello() -> impl Strategy<Value = Op> {
     let unreachable = (1..u64::MAX).prop_map(|id| Relay::Unreachable(NodeId(id)));
     let relay =
         prop_oneof![Just(Relay::Near), Just(Relay::Always), Just(Relay::Never), unreachable];
-    (option(any::<u64>()), option(".{0,40}"), option("[a-z]{0,40}"), option(relay)).prop_map(
+    (option(number()), option(".{0,40}"), option("[a-z]{0,40}"), option(relay)).prop_map(
         |(session, token, client, relay)| Op::Hello(Hello { session, token, client, relay }),
     )
 }
 
-fn plain_op() -> impl Strategy<Value = Op> {
-    let hello = hello();
-    let put = (blob(1), blob(0), any::<bool>(), any::<u64>()).prop_map(
-        |(key, value, return_previous, lease)| Op::Put(Put { key, value, lease, return_previous }),
-    );
-    let append = (blob(1), blob(0)).prop_map(|(key, value)| Op::Append(Append { key, value }));
-    let get = (blob(1), any::<[u64; 2]>(), option(any::<u64>()), 0..3).prop_map(
-        |(key, [revision, min_revision], max_age_ms, kind)| {
-            let consistency = [Consistency::Linearizable, Consistency::Lease, Consistency::Stale]
-                [usize::try_from(kind).unwrap()];
-            let mut get = Get { key, consistency, revision, ..Get::default() };
-            if consistency == Consistency::Stale {
-                get = Get { min_revision, max_age_ms, ..get };
-            }
-            Op::Get(get)
-        },
-    );
-    let range = (keys(), any::<[u64; 3]>(), any::<[bool; 3]>(), option(any::<u64>()), 0..3)
-        .prop_map(|(keys, [limit, revision, min_revision], flags, max_age_ms, kind)| {
-            let [reverse, keys_only, count_only] = flags;
-            let consistency = [Consistency::Linearizable, Consistency::Lease, Consistency::Stale]
-                [usize::try_from(kind).unwrap()];
-            let range = Range { limit, reverse, keys_only, count_only, ..Range::of(keys) };
-            let range = Range { consistency, revision, ..range };
-            Op::Range(if consistency == Consistency::Stale {
-                Range { min_revision, max_age_ms, ..range }
-            } else {
-                range
-            })
-        });
-    let delete = (blob(1), any::<bool>())
-        .prop_map(|(key, return_previous)| Op::Delete(Delete { key, return_previous }));
+fn put() -> impl Strategy<Value = Put> {
+    (blob(1), blob(0), any::<bool>(), number())
+        .prop_map(|(key, value, return_previous, lease)| Put { key, value, lease, return_previous })
+}
+
+fn increment() -> impl Strategy<Value = Increment> {
+    (blob(1), signed()).prop_map(|(key, by)| Increment { key, by })
+}
+
+fn expiring(write: impl Strategy<Value = Expiring>) -> impl Strategy<Value = Op> {
+    (write, ttl_ms()).prop_map(|(write, ttl_ms)| Op::Expiring { write, ttl_ms })
+}
+
+/// A read's consistency, `revision`, `min_revision` and `max_age_ms`.
+type Freshness = (Consistency, u64, u64, Option<u64>);
+
+fn freshness() -> impl Strategy<Value = Freshness> {
+    let consistency = prop::sample::select(vec![Consistency::Linearizable, Consistency::Lease]);
+    prop_oneof![
+        (consistency, number(), Just(0), Just(None)),
+        (Just(Consistency::Stale), number(), number(), option(number())),
+    ]
+}
+
+fn read(freshness: impl Strategy<Value = Freshness>) -> impl Strategy<Value = Op> {
+    let range = option((keys(), number(), any::<[bool; 3]>()));
+    (blob(1), range, freshness).prop_map(|(key, range, freshness)| {
+        let (consistency, revision, min_revision, max_age_ms) = freshness;
+        let Some((keys, limit, [reverse, keys_only, count_only])) = range else {
+            return Op::Get(Get { key, consistency, revision, min_revision, max_age_ms });
+        };
+        let range = Range { limit, reverse, keys_only, count_only, ..Range::of(keys) };
+        Op::Range(Range { consistency, revision, min_revision, max_age_ms, ..range })
+    })
+}
+
+/// Generates the writes that a transaction can hold.
+fn write() -> BoxedStrategy<Op> {
+    let expires = prop_oneof![
+        put().prop_map(|put| Expiring::Put(Put { lease: 0, ..put })),
+        increment().prop_map(Expiring::Increment),
+    ];
+    prop_oneof![
+        put().prop_map(Op::Put),
+        increment().prop_map(Op::Increment),
+        expiring(expires),
+        (blob(1), blob(0)).prop_map(|(key, value)| Op::Append(Append { key, value })),
+        (blob(1), any::<bool>())
+            .prop_map(|(key, return_previous)| Op::Delete(Delete { key, return_previous })),
+        (keys(), any::<bool>()).prop_map(|(keys, return_previous)| {
+            Op::DeleteRange(DeleteRange { keys, return_previous })
+        }),
+        (blob(1), option(ttl_ms())).prop_map(|(key, ttl_ms)| Op::Touch { key, ttl_ms }),
+        queue_write(),
+    ]
+    .boxed()
+}
+
+fn swap() -> impl Strategy<Value = Op> {
     let expect = prop_oneof![
         Just(Expect::Absent),
         blob(0).prop_map(Expect::Value),
-        any::<u64>().prop_map(Expect::ModRevision)
+        number().prop_map(Expect::ModRevision)
     ];
-    let swap = (blob(1), expect, option(blob(0)))
-        .prop_map(|(key, expect, value)| Op::CompareAndSwap(CompareAndSwap { key, expect, value }));
-    let increment =
-        (blob(1), any::<i64>()).prop_map(|(key, by)| Op::Increment(Increment { key, by }));
+    (blob(1), expect, option((blob(0), option(ttl_ms())))).prop_map(|(key, expect, value)| {
+        let (value, ttl_ms) = value.unzip();
+        let swap = CompareAndSwap { key, expect, value };
+        match ttl_ms.flatten() {
+            Some(ttl_ms) => Op::Expiring { write: Expiring::CompareAndSwap(swap), ttl_ms },
+            None => Op::CompareAndSwap(swap),
+        }
+    })
+}
+
+fn admin() -> impl Strategy<Value = Admin> {
     let node = || (1..=65_535u64).prop_map(NodeId);
     let address = || "[a-z]{1,9}:[1-9][0-9]{0,3}";
-    let admin = prop_oneof![
+    prop_oneof![
         (node(), address(), address(), any::<bool>()).prop_map(|(id, peer, client, standby)| {
             Admin::AddMember { id, peer, client, standby }
         }),
@@ -83,88 +140,88 @@ fn plain_op() -> impl Strategy<Value = Op> {
             .prop_map(|(id, peer, client)| Admin::MoveMember { id, peer, client }),
         (0..9u64).prop_map(|to| Admin::TransferLeadership { to: NodeId(to) }),
         Just(Admin::Snapshot),
-    ];
-    let plain = prop::sample::select(vec![Op::Ping, Op::Bye, Op::Status, Op::Members, Op::Tokens]);
-    let plain = prop_oneof![plain, admin.prop_map(Op::Admin), watch().prop_map(Op::Watch)];
-    let plain = prop_oneof![6 => plain, 2 => lease().prop_map(Op::Lease), 1 => later(), 1 => access().prop_map(Op::Access)];
-    prop_oneof![hello, put, append, get, delete, swap, increment, plain, range, transaction()]
+    ]
 }
 
 fn op() -> impl Strategy<Value = Op> {
-    let with_ttl = (plain_op().boxed(), 1_000..1u64 << 40).prop_map(|(op, ttl_ms)| match op {
-        Op::Put(put) => Op::Expiring { write: Expiring::Put(Put { lease: 0, ..put }), ttl_ms },
-        Op::Increment(it) => Op::Expiring { write: Expiring::Increment(it), ttl_ms },
-        Op::CompareAndSwap(it) if it.value.is_some() => {
-            Op::Expiring { write: Expiring::CompareAndSwap(it), ttl_ms }
-        }
-        Op::Get(get) => Op::Ttl { key: get.key },
-        Op::Delete(it) => Op::Touch { key: it.key, ttl_ms: it.return_previous.then_some(ttl_ms) },
-        other => other,
-    });
+    let plain = prop::sample::select(vec![Op::Ping, Op::Bye, Op::Status, Op::Members, Op::Tokens]);
     // Without the boxes, a value takes too much of the stack.
-    prop_oneof![6 => plain_op().boxed(), 3 => with_ttl.boxed(), 1 => on_queue().boxed()]
+    prop_oneof![
+        1 => hello().boxed(),
+        1 => plain.boxed(),
+        2 => read(freshness()).boxed(),
+        8 => write(),
+        1 => swap().boxed(),
+        2 => transaction().boxed(),
+        1 => blob(1).prop_map(|key| Op::Ttl { key }).boxed(),
+        1 => queue_read().boxed(),
+        2 => lease().prop_map(Op::Lease).boxed(),
+        2 => watch().prop_map(Op::Watch).boxed(),
+        2 => admin().prop_map(Op::Admin).boxed(),
+        2 => access().prop_map(Op::Access).boxed(),
+        1 => later().boxed(),
+    ]
 }
 
-fn on_queue() -> impl Strategy<Value = Op> {
-    let numbers = (1_000..1u64 << 40, any::<u64>(), any::<[bool; 3]>());
-    ("[a-zé/]{1,9}", 0..9, numbers, blob(0)).prop_map(|(queue, kind, numbers, value)| {
-        let (time_ms, number, [first, second, third]) = numbers;
-        let text = third.then(|| "é ".to_owned());
-        let retries = Retries {
-            delay_ms: first.then_some(time_ms - 1_000),
-            max_attempts: second.then_some(3),
-            dead: text.clone().filter(|_| second),
-        };
-        let action = match kind {
-            0 => QueueAction::Put { value, delay_ms: if first { time_ms } else { 0 } },
-            1 => QueueAction::Take {
-                ttl_ms: if third { time_ms } else { QueueOp::DEFAULT_TTL_MS },
-                retries,
+const QUEUE: &str = "[a-zé/]{1,9}";
+
+fn queue_write() -> BoxedStrategy<Op> {
+    let delay_ms = || number().prop_map(|it| it.min(LeaseOp::LONGEST_MS));
+    let retries = || {
+        (option(delay_ms()), option((1..9u64, option("[A-Z ]{1,9}")))).prop_map(
+            |(delay_ms, limit)| {
+                let (max_attempts, dead) = limit.unzip();
+                Retries { delay_ms, max_attempts, dead: dead.flatten() }
             },
-            2 => QueueAction::Acknowledge { number, fence: time_ms },
-            3 => QueueAction::GiveBack {
-                number,
-                fence: time_ms,
-                error: text,
-                untried: first,
-                retries,
-            },
-            4 => QueueAction::Retry { number, to: text },
-            5 => QueueAction::Remove { number, force: first },
-            6 => return Op::Queues(Queues::Named(queue)),
-            7 => {
-                return Op::Queues(Queues::Page {
-                    prefix: if first { queue } else { String::new() },
-                    after: text,
-                });
+        )
+    };
+    let action = prop_oneof![
+        (blob(0), delay_ms()).prop_map(|(value, delay_ms)| QueueAction::Put { value, delay_ms }),
+        (ttl_ms(), retries()).prop_map(|(ttl_ms, retries)| QueueAction::Take { ttl_ms, retries }),
+        numbers::<2>().prop_map(|[number, fence]| QueueAction::Acknowledge { number, fence }),
+        (numbers::<2>(), option(".{0,9}"), any::<bool>(), retries()).prop_map(
+            |([number, fence], error, untried, retries)| {
+                QueueAction::GiveBack { number, fence, error, untried, retries }
             }
-            _ => {
-                let state = first.then_some(ItemState::Delayed);
-                return Op::QueueItems(QueueItems {
-                    queue,
-                    state,
-                    after: number,
-                    limit: time_ms,
-                    values: second,
-                });
+        ),
+        (number(), option(QUEUE)).prop_map(|(number, to)| QueueAction::Retry { number, to }),
+        (number(), any::<bool>()).prop_map(|(number, force)| QueueAction::Remove { number, force }),
+    ];
+    (QUEUE, action).prop_map(|(queue, action)| QueueOp { queue, action }.into()).boxed()
+}
+
+fn queue_read() -> impl Strategy<Value = Op> {
+    let state = option(prop::sample::select(ItemState::STORED.to_vec()));
+    prop_oneof![
+        QUEUE.prop_map(|queue| Op::Queues(Queues::Named(queue))),
+        ("[a-zé/]{0,3}", option(QUEUE))
+            .prop_map(|(prefix, after)| Op::Queues(Queues::Page { prefix, after })),
+        (QUEUE, state, numbers::<2>(), any::<bool>()).prop_map(
+            |(queue, state, [after, limit], values)| {
+                Op::QueueItems(QueueItems { queue, state, after, limit, values })
             }
-        };
-        QueueOp { queue, action }.into()
-    })
+        ),
+    ]
 }
 
 /// Builds an item with all fields, or with the fewest.
 fn queue_item(number: u64, entry: Option<KeyValue>) -> QueueItem {
+    use ItemState::{Dead, Delayed, Ready, Removed, Taken};
+    const STATES: [ItemState; 5] = [Ready, Taken, Delayed, Dead, Removed];
     let Some(entry) = entry else { return QueueItem { number, ..QueueItem::default() } };
     QueueItem {
         number,
-        state: ItemState::Taken,
+        state: STATES[entry.key.len() % STATES.len()],
         attempts: entry.version,
         due_ms: entry.mod_revision,
         fence: entry.create_revision,
         lease: entry.lease,
-        error: Some("é".to_owned()),
-        origin: Some(Origin { queue: "a".to_owned(), number, attempts: 3 }),
+        error: Some("é".repeat(entry.value.len() % 3)),
+        origin: Some(Origin {
+            queue: number.to_string(),
+            number: number / 2,
+            attempts: number / 3,
+        }),
         value: Some(entry.value),
     }
 }
@@ -175,22 +232,22 @@ fn queue_written([revision, index, count]: [u64; 3], entry: Option<KeyValue>) ->
 }
 
 fn lease() -> impl Strategy<Value = LeaseOp> {
-    let number = || 1..=u64::MAX;
+    let id = || 1..=u64::MAX;
     prop_oneof![
-        (0..1u64 << 53, 1_000..1u64 << 40)
+        (number().prop_map(|it| it >> 11), ttl_ms())
             .prop_map(|(lease, ttl_ms)| LeaseOp::Grant { lease, ttl_ms }),
-        number().prop_map(LeaseOp::KeepAlive),
-        number().prop_map(LeaseOp::Revoke),
-        number().prop_map(LeaseOp::EndWhenEmpty),
-        number().prop_map(LeaseOp::Info),
-        any::<u64>().prop_map(LeaseOp::List),
+        id().prop_map(LeaseOp::KeepAlive),
+        id().prop_map(LeaseOp::Revoke),
+        id().prop_map(LeaseOp::EndWhenEmpty),
+        id().prop_map(LeaseOp::Info),
+        number().prop_map(LeaseOp::List),
     ]
 }
 
 fn token() -> impl Strategy<Value = Token> {
     let role = prop::sample::select(Role::ALL.to_vec());
     let prefixes = prop::collection::vec(prop::collection::vec(any::<u8>(), 1..9), 0..4);
-    ("[a-zé]{1,9}", role, prefixes, any::<u64>()).prop_map(|(name, role, prefixes, ends_at)| {
+    ("[a-zé]{1,9}", role, prefixes, number()).prop_map(|(name, role, prefixes, ends_at)| {
         let prefixes = prefixes.into_iter().filter(|_| role.takes_prefixes());
         let prefixes = prefixes.map(Bytes::from).collect();
         Token { name, grant: Grant { role, prefixes }, ends_at }
@@ -216,12 +273,9 @@ fn access() -> impl Strategy<Value = AccessOp> {
     ]
 }
 
-/// Builds a reply to `tokens`.
-fn tokens(count: u64, entry: Option<&KeyValue>) -> Tokens {
-    let prefixes = entry.iter().map(|entry| entry.key.clone()).collect();
-    let grant = Grant { role: Role::Writer, prefixes };
-    let token = Token { name: "t".to_owned(), grant, ends_at: count };
-    Tokens { mode: Mode::Accept, tokens: vec![token] }
+fn tokens() -> impl Strategy<Value = Tokens> {
+    (prop::sample::select(Mode::ALL.to_vec()), prop::collection::vec(token(), 0..3))
+        .prop_map(|(mode, tokens)| Tokens { mode, tokens })
 }
 
 fn later() -> impl Strategy<Value = Op> {
@@ -252,27 +306,29 @@ fn leased(op: &LeaseOp, [revision, index, count]: [u64; 3], entry: Option<&KeyVa
 
 /// Builds a reply to `resolve`. The inputs select among all kinds of result.
 fn resolved([revision, index, count]: [u64; 3], entry: Option<KeyValue>) -> Resolved {
-    let previous = entry.clone().map(Some);
+    let flag = count / 14 % 2 == 0;
+    let previous = flag.then(|| entry.clone());
     let all: Vec<KeyValue> = entry.clone().into_iter().collect();
     let done = match count % 14 {
         0 => return Resolved::NotExecuted,
         1 => return Resolved::Forgotten,
-        2 => return Resolved::Executed(Err(Failure::new(ErrorCode::TooLarge, "long"))),
+        2 => return Resolved::Executed(Err(Failure::new(ErrorCode::TooLarge, index.to_string()))),
         3 => Success::Put { revision, index, previous },
         4 => Success::Append { revision, index, length: count },
         5 => Success::Delete { revision, index, deleted: count, previous },
-        6 => Success::CompareAndSwap { revision, index, swapped: count % 2 == 0, entry },
-        7 => Success::Increment { revision, index, number: -7 },
-        8 => Success::DeleteRange { revision, index, deleted: count, previous: Some(all) },
+        6 => Success::CompareAndSwap { revision, index, swapped: flag, entry },
+        7 => Success::Increment { revision, index, number: count.cast_signed() },
+        8 => {
+            Success::DeleteRange { revision, index, deleted: count, previous: flag.then_some(all) }
+        }
         9 => Success::Lease(Lease { lease: revision, ttl_ms: index, ..Lease::default() }),
         10 => Success::Compact { revision, index, oldest: count },
         11 => Success::Empty,
         12 => queue_written([revision, index, count / 14], entry),
         _ => {
-            let range =
-                Success::Range { revision, index, entries: all, count, more: count % 2 == 0 };
+            let range = Success::Range { revision, index, entries: all, count, more: flag };
             let results = vec![Success::Get { revision, index, entry }, range];
-            Success::Transaction { revision, index, succeeded: count % 2 == 0, results }
+            Success::Transaction { revision, index, succeeded: flag, results }
         }
     };
     Resolved::Executed(Ok(done))
@@ -285,60 +341,61 @@ fn keys() -> impl Strategy<Value = KeyRange> {
     ]
 }
 
-/// Generates nested transactions, or a single `delete_range`.
 fn transaction() -> impl Strategy<Value = Op> {
-    let leaf = prop_oneof![
-        (blob(1), blob(0)).prop_map(|(key, value)| Op::Put(Put { key, value, ..Put::default() })),
-        (blob(1), blob(0)).prop_map(|(key, value)| Op::Append(Append { key, value })),
-        blob(1).prop_map(|key| Op::Get(Get { key, ..Get::default() })),
-        (blob(1), any::<i64>()).prop_map(|(key, by)| Op::Increment(Increment { key, by })),
-        (keys(), any::<bool>()).prop_map(|(keys, return_previous)| {
-            Op::DeleteRange(DeleteRange { keys, return_previous })
-        }),
-        keys().prop_map(|keys| Op::Range(Range { reverse: true, ..Range::of(keys) })),
-    ];
+    let own_state = Just((Consistency::Linearizable, 0, 0, None));
+    let leaf = prop_oneof![3 => write(), 1 => read(own_state).boxed()];
     let target = prop_oneof![
         blob(0).prop_map(Target::Value),
-        any::<u64>().prop_map(Target::Version),
-        any::<u64>().prop_map(Target::CreateRevision),
-        any::<u64>().prop_map(Target::ModRevision),
-        any::<u64>().prop_map(Target::Lease),
-        any::<i64>().prop_map(Target::Number),
+        number().prop_map(Target::Version),
+        number().prop_map(Target::CreateRevision),
+        number().prop_map(Target::ModRevision),
+        number().prop_map(Target::Lease),
+        signed().prop_map(Target::Number),
     ];
     let relation = prop::sample::select(Relation::ALL.to_vec());
     let compare = (blob(1), relation, target)
         .prop_map(|(key, relation, target)| Compare { key, relation, target })
         .boxed();
-    leaf.prop_recursive(3, 12, 3, move |op| {
+    let of = move |op: BoxedStrategy<Op>| {
         let ops = || prop::collection::vec(op.clone(), 0..3);
         (prop::collection::vec(compare.clone(), 0..3), ops(), ops()).prop_map(
             |(compare, success, failure)| {
                 Op::Transaction(Transaction { compare, success, failure })
             },
         )
-    })
-    .prop_filter("a request of its own", |op| matches!(op, Op::Transaction(_) | Op::DeleteRange(_)))
+    };
+    of(leaf.prop_recursive(2, 8, 3, of.clone()).boxed())
 }
 
-/// Builds a result for an operation of a transaction, from these numbers and this entry.
+/// Builds a result for an operation that a transaction can hold, from these numbers and this entry.
 fn given(op: &Op, numbers: [u64; 3], entry: Option<&KeyValue>) -> Success {
     let [revision, index, count] = numbers;
     let entries: Vec<KeyValue> = entry.cloned().into_iter().collect();
+    let flag = count % 2 == 0;
+    let previous = flag.then(|| entry.cloned());
     match op {
-        Op::Put(_) => Success::Put { revision, index, previous: None },
+        Op::Put(_) | Op::Expiring { write: Expiring::Put(_), .. } => {
+            Success::Put { revision, index, previous }
+        }
+        Op::Touch { .. } => Success::Put { revision, index, previous: None },
         Op::Append(_) => Success::Append { revision, index, length: count },
         Op::Get(_) => Success::Get { revision, index, entry: entry.cloned() },
-        Op::Increment(_) => Success::Increment { revision, index, number: -7 },
-        Op::Range(_) => Success::Range { revision, index, entries, count, more: true },
-        Op::DeleteRange(_) => {
-            let previous = (count % 2 == 0).then_some(entries);
-            Success::DeleteRange { revision, index, deleted: count, previous }
+        Op::Delete(_) => Success::Delete { revision, index, deleted: count, previous },
+        Op::Increment(_) | Op::Expiring { write: Expiring::Increment(_), .. } => {
+            Success::Increment { revision, index, number: count.cast_signed() }
         }
+        Op::Range(_) => Success::Range { revision, index, entries, count, more: flag },
+        Op::DeleteRange(_) => Success::DeleteRange {
+            revision,
+            index,
+            deleted: count,
+            previous: flag.then_some(entries),
+        },
+        Op::Queue(_) => queue_written(numbers, entry.cloned()),
         Op::Transaction(transaction) => {
-            let succeeded = count % 2 == 0;
-            let ops = if succeeded { &transaction.success } else { &transaction.failure };
+            let ops = if flag { &transaction.success } else { &transaction.failure };
             let results = ops.iter().map(|op| given(op, numbers, entry)).collect();
-            Success::Transaction { revision, index, succeeded, results }
+            Success::Transaction { revision, index, succeeded: flag, results }
         }
         other => panic!("{other:?} is no part of a transaction"),
     }
@@ -355,36 +412,37 @@ fn watch() -> impl Strategy<Value = WatchOp> {
         }),
     ];
     let kinds = prop::sample::subsequence(EventKind::ALL.to_vec(), 0..=EventKind::ALL.len());
-    let begin =
-        (keys, kinds, any::<(u64, bool, u64, bool, bool)>()).prop_map(|(keys, filters, more)| {
-            let (from_revision, return_previous, progress_ms, omit_long_previous, shared_progress) =
-                more;
+    let begin = (keys, kinds, numbers::<2>(), any::<[bool; 3]>()).prop_map(
+        |(keys, filters, numbers, flags)| {
+            let [from_revision, progress_ms] = numbers;
+            let [return_previous, omit_long_previous, shared_progress] = flags;
             let watch = Watch { keys, from_revision, filters, return_previous, progress_ms };
             WatchOp::Begin(Begin { watch, omit_long_previous, shared_progress })
-        });
+        },
+    );
     let item = "[a-z/]{1,20}".prop_map(|queue| Wait::Item { queue });
-    let turn = (blob(1), any::<(u64, u64)>()).prop_map(|(place, (fence, slots))| Wait::Turn {
+    let turn = (blob(1), numbers::<2>()).prop_map(|(place, [fence, slots])| Wait::Turn {
         place,
         fence,
         slots,
     });
     let wait = prop_oneof![item, turn].prop_map(WatchOp::Wait);
-    prop_oneof![any::<u64>().prop_map(WatchOp::End), begin, wait]
+    prop_oneof![number().prop_map(WatchOp::End), begin, wait]
 }
 
 fn entry() -> impl Strategy<Value = KeyValue> {
-    (blob(1), blob(0), any::<[u64; 4]>()).prop_map(|(key, value, numbers)| {
+    (blob(1), blob(0), numbers::<4>()).prop_map(|(key, value, numbers)| {
         let [create_revision, mod_revision, version, lease] = numbers;
         KeyValue { key, value, create_revision, mod_revision, version, lease }
     })
 }
 
 fn leader() -> impl Strategy<Value = Leader> {
-    (any::<u64>(), ".{0,30}").prop_map(|(id, address)| Leader { id: NodeId(id), address })
+    (number(), ".{0,30}").prop_map(|(id, address)| Leader { id: NodeId(id), address })
 }
 
 fn welcome() -> impl Strategy<Value = Welcome> {
-    (any::<[u64; 10]>(), option(leader()), ".{0,20}", ".{0,20}").prop_map(
+    (numbers::<10>(), option(leader()), ".{0,20}", ".{0,20}").prop_map(
         |(numbers, leader, cluster, version)| {
             let [session, node, key_bytes, value_bytes, request_bytes, rest @ ..] = numbers;
             let [window, session_ttl_ms, txn_ops, store, next_id] = rest;
@@ -405,7 +463,7 @@ fn welcome() -> impl Strategy<Value = Welcome> {
 }
 
 fn status() -> impl Strategy<Value = Success> {
-    (any::<[u64; 4]>(), option(leader()), ".{0,20}", 0..3usize).prop_map(
+    (numbers::<4>(), option(leader()), ".{0,20}", 0..3usize).prop_map(
         |(numbers, leader, text, peers)| {
             let [node, term, revision, last_contact_ms] = numbers;
             let peer =
@@ -421,53 +479,55 @@ fn status() -> impl Strategy<Value = Success> {
 
 /// Generates an operation and a matching result.
 fn outcome() -> impl Strategy<Value = (Op, Success)> {
-    let place = any::<[u64; 3]>();
-    (op(), place, option(entry()), any::<(bool, bool, i64)>(), welcome(), status()).prop_map(
-        |(op, [revision, index, count], entry, (swapped, with, number), welcome, status)| {
-            let previous = if with { Some(entry.clone()) } else { None };
+    let rest = (any::<(bool, bool, i64)>(), numbers::<5>(), 0..3usize);
+    (
+        op(),
+        numbers::<3>(),
+        option(entry()),
+        rest,
+        welcome().boxed(),
+        status().boxed(),
+        tokens().boxed(),
+    )
+        .prop_map(|(op, [revision, index, count], entry, rest, welcome, status, tokens)| {
+            let ((swapped, with, number), counts, length) = rest;
             let success = match &op {
                 Op::Hello(_) => Success::Hello(welcome),
                 Op::Ping | Op::Bye => Success::Empty,
-                Op::Put(_) | Op::Expiring { write: Expiring::Put(_), .. } => {
-                    Success::Put { revision, index, previous }
-                }
                 Op::Ttl { .. } => Success::Lease(Lease {
                     lease: revision,
                     ttl_ms: index,
                     left_ms: with.then_some(count),
                     keys: None,
                 }),
-                Op::Queue(_) => queue_written([revision, index, count], entry),
                 Op::Queues(_) => {
-                    let queue = QueueCounts {
-                        name: "é".to_owned(),
-                        ready: count,
-                        ..QueueCounts::default()
-                    };
-                    Success::Queues { revision, index, queues: vec![queue], more: with }
+                    let [ready, taken, delayed, dead, ready_since_ms] = counts;
+                    let name = number.to_string();
+                    let queue = QueueCounts { name, ready, taken, delayed, dead, ready_since_ms };
+                    Success::Queues { revision, index, queues: vec![queue; length], more: with }
                 }
                 Op::QueueItems(_) => Success::QueueItems {
                     revision,
                     index,
-                    items: vec![queue_item(count, entry)],
+                    items: vec![queue_item(count, entry); length],
                     more: with,
                 },
-                Op::Append(_) => Success::Append { revision, index, length: count },
-                Op::Get(_) => Success::Get { revision, index, entry },
-                Op::Delete(_) => Success::Delete { revision, index, deleted: count, previous },
                 Op::CompareAndSwap(_) | Op::Expiring { write: Expiring::CompareAndSwap(_), .. } => {
                     Success::CompareAndSwap { revision, index, swapped, entry }
                 }
-                Op::Increment(_) | Op::Expiring { write: Expiring::Increment(_), .. } => {
-                    Success::Increment { revision, index, number }
-                }
-                Op::Range(_) | Op::DeleteRange(_) | Op::Transaction(_) => {
-                    given(&op, [revision, index, count], entry.as_ref())
-                }
-                Op::Tokens => Success::Tokens(tokens(count, entry.as_ref())),
-                Op::Access(_) | Op::Touch { .. } => {
-                    Success::Put { revision, index, previous: None }
-                }
+                Op::Put(_)
+                | Op::Append(_)
+                | Op::Get(_)
+                | Op::Delete(_)
+                | Op::Increment(_)
+                | Op::Expiring { write: Expiring::Put(_) | Expiring::Increment(_), .. }
+                | Op::Touch { .. }
+                | Op::Range(_)
+                | Op::DeleteRange(_)
+                | Op::Queue(_)
+                | Op::Transaction(_) => given(&op, [revision, index, count], entry.as_ref()),
+                Op::Tokens => Success::Tokens(tokens),
+                Op::Access(_) => Success::Put { revision, index, previous: None },
                 Op::Status => status,
                 Op::Lease(op) => leased(op, [revision, index, count], entry.as_ref()),
                 Op::Resolve { .. } => {
@@ -481,27 +541,25 @@ fn outcome() -> impl Strategy<Value = (Op, Success)> {
                 Op::Watch(WatchOp::End(_)) => Success::Empty,
                 Op::Watch(WatchOp::Begin(_)) => Success::Watch { watch: count, revision },
                 Op::Members | Op::Admin(_) => {
-                    let text = number.to_string();
-                    let peer = text.clone();
-                    let client = text.clone();
-                    let role = text;
-                    Success::Members(vec![MemberInfo { id: NodeId(index), peer, client, role }])
+                    let [peer, client, role] =
+                        [revision, count, counts[0]].map(|it| it.to_string());
+                    let member = MemberInfo { id: NodeId(index), peer, client, role };
+                    Success::Members(vec![member; length])
                 }
             };
             (op, success)
-        },
-    )
+        })
 }
 
 fn failure() -> impl Strategy<Value = Failure> {
     let code = prop::sample::select(ErrorCode::ALL.to_vec());
-    (code, ".{0,300}", option(leader()), option(any::<u64>()))
+    (code, ".{0,300}", option(leader()), option(number()))
         .prop_map(|(code, message, leader, revision)| Failure { code, message, leader, revision })
 }
 
 /// Generates almost valid input by corrupting a request.
 fn nearly() -> impl Strategy<Value = Vec<u8>> {
-    (op(), any::<u64>(), prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4))
+    (op(), number(), prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4))
         .prop_map(|(op, id, changes)| {
             let mut out = BytesMut::new();
             encode_request(&mut out, id, &op, id);
@@ -513,25 +571,78 @@ fn nearly() -> impl Strategy<Value = Vec<u8>> {
         })
 }
 
-/// Ensures that the decoder and the property tests below cover every operation.
-#[test]
-fn every_name_is_read_as_its_own_operation() {
+/// The first values of a generator, which are the same in each run.
+fn samples<T>(strategy: &impl Strategy<Value = T>, count: usize) -> Vec<T> {
     let mut runner = TestRunner::deterministic();
-    let mut read = BTreeSet::new();
-    for _ in 0..6_000 {
-        let op = op().new_tree(&mut runner).expect("no operation is rejected for ever").current();
+    (0..count).map(|_| strategy.new_tree(&mut runner).unwrap().current()).collect()
+}
+
+#[test]
+fn every_operation_is_drawn_with_every_option_and_comes_back() {
+    let ops = samples(&op(), 2_500);
+    for op in &ops {
         let id = u64::from(!matches!(op, Op::Hello(_)));
-        let decoded = decode(|out| encode_request(out, id, &op, 0));
-        let name = op.name();
-        assert_eq!(decoded, Ok(Decoded::Request(Request { id, op, acked: 0 })));
-        read.insert(name);
+        let decoded = decode(|out| encode_request(out, id, op, 0));
+        assert_eq!(decoded, Ok(Decoded::Request(Request { id, op: op.clone(), acked: 0 })));
     }
-    assert_eq!(read, Op::NAMES.iter().copied().collect());
+    assert_eq!(BTreeSet::from_iter(ops.iter().map(Op::name)), Op::NAMES.iter().copied().collect());
+    // `Debug` hides a token, so the coverage does not see it.
+    assert!(ops.iter().any(|op| matches!(op, Op::Hello(Hello { token: Some(_), .. }))));
+    let enums = [
+        variants!(Op: Hello Ping Bye Put Append Get Delete CompareAndSwap Increment Range
+            DeleteRange Transaction Expiring Touch Ttl Queue Queues QueueItems Lease Resolve Compact
+            Status Members Admin Tokens Access Watch),
+        variants!(Relay: Near Unreachable Always Never),
+        variants!(Consistency: Linearizable Lease Stale),
+        variants!(Expect: Absent Value ModRevision),
+        variants!(Expiring: Put CompareAndSwap Increment),
+        variants!(KeyRange: Prefix Between),
+        variants!(Relation: Equal NotEqual Less Greater),
+        variants!(Target: Value Version CreateRevision ModRevision Lease Number),
+        variants!(QueueAction: Put Take Acknowledge GiveBack Retry Remove),
+        variants!(Queues: Named Page),
+        variants!(LeaseOp: Grant KeepAlive Revoke Info List EndWhenEmpty),
+        variants!(Admin: AddMember PromoteMember RemoveMember MoveMember TransferLeadership Snapshot),
+        variants!(AccessOp: Create Revoke Set Grant Rotate),
+        variants!(Role: Monitor Reader Backup Writer Operator Admin),
+        variants!(Mode: Off Accept Require),
+        variants!(WatchOp: Begin Wait End),
+        variants!(Watched: Key Range Prefix),
+        variants!(EventKind: Put Delete),
+        variants!(Wait: Item Turn),
+    ];
+    // A hash has a fixed length, and a request names only the states that are stored.
+    Coverage::of(&ops).assert_complete(&enums, &[".hash never", ".state? is"]);
+}
+
+#[test]
+fn every_result_is_drawn_with_every_field_and_comes_back() {
+    let outcomes = samples(&outcome(), 2_500);
+    for (op, success) in &outcomes {
+        let mut out = BytesMut::new();
+        encode_answer(&mut out, 7, &Ok(success.clone()));
+        let reply = Replies::new(&out.freeze()).next().unwrap().unwrap();
+        assert_eq!(decode_success(op, &reply.result.unwrap()).as_ref(), Ok(success));
+    }
+    let enums = [
+        variants!(Success: Hello Empty Put Append Get Delete CompareAndSwap Increment Range
+            DeleteRange Transaction Queue Queues QueueItems Lease Leases Resolved Compact Status
+            Tokens Members Watch Wait),
+        variants!(Resolved: Executed NotExecuted Forgotten),
+        variants!(OpResult: Ok Err),
+        variants!(ItemState: Ready Taken Delayed Dead Removed),
+        variants!(WaitState: Waiting Ready Turn Gone),
+        variants!(Role: Monitor Reader Backup Writer Operator Admin),
+        variants!(Mode: Off Accept Require),
+    ];
+    // Serde writes and reads a status, and failures have their own generator.
+    let constants = ["Status.", "Err.Failure."];
+    Coverage::of(outcomes.iter().map(|it| &it.1)).assert_complete(&enums, &constants);
 }
 
 proptest! {
     #[test]
-    fn requests_come_back(asked in prop::collection::vec((op(), 1u64.., any::<u64>()), 1..6)) {
+    fn requests_come_back(asked in prop::collection::vec((op(), 1u64.., number()), 1..6)) {
         let mut out = BytesMut::new();
         let mut expected = Vec::new();
         for (op, id, acked) in asked {
@@ -544,7 +655,7 @@ proptest! {
     }
 
     #[test]
-    fn successes_come_back(answered in prop::collection::vec((outcome(), any::<u64>()), 1..6)) {
+    fn successes_come_back(answered in prop::collection::vec((outcome(), number()), 1..6)) {
         let mut out = BytesMut::new();
         for ((_, success), id) in &answered {
             encode_reply(&mut out, *id, &encode_result(&Ok(success.clone())));
