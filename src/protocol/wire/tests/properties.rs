@@ -318,9 +318,8 @@ fn resolved([revision, index, count]: [u64; 3], entry: Option<KeyValue>) -> Reso
         5 => Success::Delete { revision, index, deleted: count, previous },
         6 => Success::CompareAndSwap { revision, index, swapped: flag, entry },
         7 => Success::Increment { revision, index, number: count.cast_signed() },
-        8 => {
-            Success::DeleteRange { revision, index, deleted: count, previous: flag.then_some(all) }
-        }
+        // Without its entries, it has the same bytes as the delete of one key.
+        8 => Success::DeleteRange { revision, index, deleted: count, previous: Some(all) },
         9 => Success::Lease(Lease { lease: revision, ttl_ms: index, ..Lease::default() }),
         10 => Success::Compact { revision, index, oldest: count },
         11 => Success::Empty,

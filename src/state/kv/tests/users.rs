@@ -4,9 +4,7 @@ use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Token};
 
 use super::*;
-use crate::kv::users::{
-    Keys, Password, Permission, Refusal, RoleChange, UserChange, UserOp, Users,
-};
+use crate::kv::users::{Keys, Password, Refusal, RoleChange, UserChange, UserOp, Users};
 use crate::kv::{Access, newest_access};
 
 fn user(name: &str, change: UserChange) -> UserOp {
