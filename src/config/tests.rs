@@ -126,6 +126,19 @@ fn a_changed_key_awaits_a_restart_unless_a_running_node_can_take_it() {
 }
 
 #[test]
+fn a_key_or_a_section_awaits_a_restart_whether_it_is_added_or_removed() {
+    let issuer = "[jwt.ci]\nkeys = 'a'\nissuer = 'b'\naudience = 'c'\nnames = ['d_=e']";
+    for (more, key) in
+        [("[limits]\nconnections = 77", "limits.connections"), (issuer, "jwt.ci.keys")]
+    {
+        let [without, with] = [GOOD, &format!("{GOOD}{more}")].map(|text| parse(text).unwrap().0);
+        let added = without.keys_that_await_restart(&with);
+        assert!(added.iter().any(|it| it == key), "{added:?}");
+        assert_eq!(with.keys_that_await_restart(&without), added);
+    }
+}
+
+#[test]
 fn a_duration_or_a_size_is_only_a_number_of_the_unit_in_its_name() {
     for (section, key, value) in [
         ("session", "ttl_ms", "60s"),

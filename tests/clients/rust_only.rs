@@ -1,12 +1,14 @@
 //! Behaviour of the Rust client that the shared scenarios cannot express.
 
+use std::any::Any;
 use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_client::{Builder, Client, Error, ErrorCode, LockError, Txn};
-use quorate_harness::{Cluster, free_addresses, wait_until};
+use quorate_harness::raw::http;
+use quorate_harness::{Cluster, free_addresses, wait_for, wait_until};
 
 use super::{QUICK, TIMEOUT, secured};
 use crate::quorate;
@@ -155,4 +157,35 @@ fn a_program_that_only_logs_sees_no_spans() {
     let said = &put.err;
     assert_eq!(put.code, Some(0), "{said}");
     assert!(said.contains("quorate_client") && !said.contains("quorate.call"), "{said}");
+}
+
+#[tokio::test]
+async fn whatever_a_program_drops_ends_at_the_node_while_its_client_goes_on() {
+    const HOUR: Duration = Duration::from_secs(3_600);
+    let cluster = node();
+    let client = cluster.client().await;
+    let store = client.store();
+    let _kept = store.watch("kept").await.unwrap();
+    let at_node = async || {
+        let (_, metrics) = http(cluster.endpoint(1), "GET /metrics", b"").unwrap();
+        let mut lines = metrics.lines();
+        let watches = lines.find_map(|it| it.strip_prefix("etcd_debugging_mvcc_watcher_total "));
+        (watches.unwrap().parse::<f64>().unwrap(), client.leases().await.unwrap().len())
+    };
+    let until = async |what, is_idle| {
+        let is_reached = async || ((at_node().await == (1.0, 0)) == is_idle).then_some(());
+        wait_for(what, TIMEOUT, is_reached).await;
+    };
+    let ends = async |what, handle: Box<dyn Any>| {
+        until(what, false).await;
+        drop(handle);
+        until(what, true).await;
+    };
+    until("one watch", true).await;
+    ends("watch", Box::new(store.watch("a").await.unwrap())).await;
+    ends("following", Box::new(store.follow("a").await.unwrap())).await;
+    ends("view", Box::new(client.view("a"))).await;
+    ends("lease", Box::new(client.lease_of(HOUR).await.unwrap())).await;
+    ends("registration", Box::new(client.register("a", "", HOUR).await.unwrap())).await;
+    ends("lock", Box::new(client.lock("a").ttl(HOUR).acquire().await.unwrap())).await;
 }

@@ -626,6 +626,20 @@ async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on
     until_writes_are_taken(&client).await;
     until_inodes_are_reserved(&cluster).await;
 
+    // A running node fills its reserve again after each shortage.
+    let mut reserve = std::fs::read_dir(cluster.data_dir(1).join("reserve-inodes")).unwrap();
+    std::fs::remove_file(reserve.next().unwrap().unwrap().path()).unwrap();
+    small.use_inodes(10);
+    let is_seen = async || {
+        let (_, metrics) = http(cluster.endpoint(1), "GET /metrics", b"").unwrap();
+        let mut lines = metrics.lines();
+        let free = lines.find_map(|line| line.strip_prefix("quorate_disk_free_inodes "))?;
+        free.parse::<u64>().ok().filter(|free| *free < 16)
+    };
+    wait_for("the shortage in the metrics", TIMEOUT, is_seen).await;
+    small.free_inodes();
+    until_inodes_are_reserved(&cluster).await;
+
     for _ in 0..2 {
         cluster.kill(1);
         small.use_inodes(0);

@@ -175,28 +175,75 @@ async fn tags_are_conditions_of_reads_and_writes() {
     assert_eq!(store.does("POST", "kv/a?op=append", &[("If-Match", &either)], "!"), 200);
     assert_eq!(store.does("POST", "kv/a?op=append", &[("If-None-Match", &either)], "!"), 200);
     assert_eq!(store.get("a").0, "two!!");
-    // Write only if the key is absent, then only if it exists.
-    let none = [("If-None-Match", "*")];
-    let any = [("If-Match", "*")];
-    assert_eq!(
-        (store.does("PUT", "kv/a", &none, "x"), store.does("PUT", "kv/b", &none, "x")),
-        (412, 200)
-    );
-    assert_eq!(
-        (store.does("PUT", "kv/c", &any, "x"), store.does("PUT", "kv/b", &any, "y")),
-        (412, 200)
-    );
-    assert_eq!(
-        (store.does("DELETE", "kv/c", &any, ""), store.does("DELETE", "kv/b", &any, "")),
-        (412, 200)
-    );
-    // If both kinds of condition are given, both must hold.
     let now = store.get("a").1;
-    assert_eq!(store.does("DELETE", "kv/a?if_mod_revision=2", &[("If-Match", &now)], ""), 412);
     let page = store.ask("GET", "kv?prefix=a", &[], "").header("ETag");
     assert_eq!(store.does("GET", "kv?prefix=a", &[("If-None-Match", &page)], ""), 304);
     assert_eq!(store.does("DELETE", "kv/a", &[("If-Match", &now)], ""), 200);
     assert_eq!(store.does("GET", "kv?prefix=a", &[("If-None-Match", &page)], ""), 200);
+}
+
+/// What a condition names.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Named {
+    Nothing,
+    Current,
+    Earlier,
+    /// `*` in a header, and the revision 0 of a missing key in the parameter.
+    Special,
+}
+
+impl Store {
+    /// Whether the write is executed under `if_mod_revision`, `If-Match` and `If-None-Match`.
+    fn executes(&self, (method, op): (&str, &str), exists: bool, named: [Named; 3]) -> bool {
+        let [earlier, current] = ["1", "2"].map(|value| self.ask("PUT", "kv/k", &[], value));
+        if !exists {
+            assert_eq!(self.does("DELETE", "kv/k", &[], ""), 200);
+        }
+        let text = |named, special: &str, of: &dyn Fn(&Answer) -> String| match named {
+            Named::Nothing => None,
+            Named::Current => Some(of(&current)),
+            Named::Earlier => Some(of(&earlier)),
+            Named::Special => Some(special.to_owned()),
+        };
+        let number = text(named[0], "0", &|it| it.json()["revision"].to_string());
+        let number = number.map(|it| format!("if_mod_revision={it}"));
+        let query: Vec<_> = [op].into_iter().chain(number.as_deref()).collect();
+        let tags = [named[1], named[2]].map(|it| text(it, "*", &|it| it.header("ETag")));
+        let headers = ["If-Match", "If-None-Match"].into_iter().zip(&tags);
+        let headers: Vec<_> =
+            headers.filter_map(|(name, tag)| Some((name, tag.as_deref()?))).collect();
+        let before = self.get("k");
+        let path = format!("kv/k?{}", query.join("&").trim_start_matches('&'));
+        let has_body = method == "PUT" || op == "op=append";
+        let status = self.does(method, &path, &headers, if has_body { "3" } else { "" });
+        assert!([200, 412].contains(&status), "{method} {path}: {status}");
+        let changes = status == 200 && (exists || method != "DELETE");
+        assert_eq!(self.get("k").0 != before.0, changes, "{method} {path} {headers:?}");
+        status == 200
+    }
+}
+
+#[tokio::test]
+async fn a_write_is_executed_exactly_if_all_of_its_conditions_hold() {
+    use Named::{Current, Earlier, Nothing, Special};
+    let store = Store::start().await;
+    let all = [Nothing, Current, Earlier, Special];
+    let writes = [
+        ("PUT", ""),
+        ("POST", "op=append"),
+        ("DELETE", ""),
+        ("PUT", "ttl_ms=3600000"),
+        ("POST", "op=increment"),
+    ];
+    // The writes take turns, because they share the code that joins the conditions.
+    for (case, write) in (0..128).zip(writes.into_iter().cycle()) {
+        let exists = case < 64;
+        let named @ [number, is, is_not] = [1, 4, 16].map(|place| all[case / place % 4]);
+        let matches = |tag| exists && matches!(tag, Current | Special);
+        let has_number = number == Nothing || number == if exists { Current } else { Special };
+        let holds = has_number && (is == Nothing || matches(is)) && !matches(is_not);
+        assert_eq!(store.executes(write, exists, named), holds, "{write:?} {exists} {named:?}");
+    }
 }
 
 #[tokio::test]

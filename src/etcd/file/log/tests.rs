@@ -147,3 +147,33 @@ fn keys_of_version_2_are_noticed_until_they_are_deleted() {
     assert_eq!(Writer::of(&[(0, &put)]).account().unwrap().old_key.unwrap(), "a/b");
     assert_eq!(Writer::of(&[(0, &put), (0, &delete)]).account().unwrap().old_key, None);
 }
+
+#[test]
+fn a_change_of_members_is_applied_unless_another_member_has_one_of_its_urls() {
+    const ADD: i32 = 0;
+    const UPDATE: i32 = 2;
+    let change = |kind, member, urls: &[&str]| {
+        let json = json!({"id": member, "peerURLs": urls}).to_string().into();
+        MemberChange { kind, member, json }
+    };
+    let lists: [&[&str]; 6] = [&["a"], &["a", "c"], &["c"], &["b"], &["c", "b"], &["bb"]];
+    for (kind, member) in [(UPDATE, 1), (UPDATE, 3), (ADD, 1), (ADD, 3)] {
+        for urls in lists {
+            let mut store = v2_store::OldStore::default();
+            for it in [change(ADD, 1, &["a"]), change(ADD, 2, &["b"]), change(kind, member, urls)] {
+                store.change(&it, &BTreeSet::new());
+            }
+            let mut wanted = BTreeMap::from([(1, vec!["a"]), (2, vec!["b"])]);
+            let is_taken = wanted.iter().any(|(id, it)| *id != member && urls.contains(&it[0]));
+            if !is_taken && wanted.contains_key(&member) == (kind == UPDATE) {
+                wanted.insert(member, urls.to_vec());
+            }
+            let found = store.members.iter().map(|(id, it)| (*id, it.peers().to_vec()));
+            assert_eq!(
+                json!(BTreeMap::from_iter(found)),
+                json!(wanted),
+                "{kind} {member} {urls:?}"
+            );
+        }
+    }
+}

@@ -11,6 +11,7 @@ use super::replay::replay;
 use super::timeline::Timeline;
 use super::{build, sentence};
 use crate::ui::collector::NodeState;
+use crate::ui::report::Report;
 
 const NOW: u64 = 60_000_000;
 
@@ -234,4 +235,29 @@ fn a_hand_over_is_recognized_after_the_old_leader_has_exited() {
     let mut nodes = failover_with([vec![], vec![at_ms(7_005, EventKind::TakesOver, 0, 1)]]);
     nodes[1].retain(|event| event.what != EventKind::AsksPreVotes);
     assert_eq!(replay_of(nodes)["headline"], "n1 handed leadership over to n2 in 95 ms.");
+}
+
+#[test]
+fn a_timeline_is_the_same_whatever_a_nodes_clock_shows() {
+    const EPOCH: u64 = 1 << 50;
+    for ahead in [0, 1, -1, 30_000_000, -30_000_000] {
+        for (age, is_silent) in [(0, false), (1_000_000, false), (1_000_001, true)] {
+            let on_its_clock = |local: u64| local.strict_add_signed(ahead);
+            let began = NOW - 5_000_000;
+            let since = Some(on_its_clock(began - 7));
+            let led = Event { since, ..event(on_its_clock(began), EventKind::Leads, 2, 0) };
+            let mut states = states([vec![led], vec![], vec![]]);
+            let state = states.get_mut(&NodeId(1)).unwrap();
+            state.ahead = ahead;
+            state.report = Some(Report { now: on_its_clock(NOW - age), ..Report::default() });
+            let Timeline { records, covered, now } = Timeline::new(&states, EPOCH, NOW);
+            let [began, now_wanted] = [began, NOW].map(|local| EPOCH + local);
+            assert_eq!(
+                (records[0].at, records[0].since, now),
+                (began, Some(began - 7), now_wanted)
+            );
+            let end = if is_silent { now - age } else { u64::MAX };
+            assert_eq!(covered[&1], began..end, "{ahead} µs ahead, and {age} µs old");
+        }
+    }
 }

@@ -4,7 +4,7 @@ use quorate_protocol::wire::client::{Event, Lease, Op, Put};
 
 use super::transactions::{add, doing, set};
 use super::*;
-use crate::kv::{Builder, ReadOp};
+use crate::kv::{Builder, Jump, ReadOp};
 
 /// The time to live of the tests.
 const TTL_MS: u64 = 1_000;
@@ -152,4 +152,24 @@ fn many_keys_need_several_leases() {
     replica.write(lend("0", 7)).unwrap();
     replica.write(put("0", "free")).unwrap();
     replica.write(lend("more", 7)).unwrap();
+}
+
+#[test]
+fn after_a_restore_a_lease_lasts_its_time_to_live_whatever_the_old_clock_showed() {
+    for (old_clock_ms, used_ms) in [(0, 0), (1, TTL_MS - 1), (50 * TTL_MS, 1), (50 * TTL_MS, 0)] {
+        let mut lost = Replica::default();
+        lost.advance(old_clock_ms);
+        lost.grant(7).unwrap();
+        lost.write(lend("a", 7)).unwrap();
+        lost.advance(0);
+        lost.advance(used_ms);
+        let restored = Replica { state: lost.state.restored(Default::default(), Jump::By(0)) };
+        for mut replica in [restored.moved(), restored] {
+            let is_there = [0, TTL_MS - 1, 1].map(|ms| {
+                replica.advance(ms);
+                replica.entry("a").is_some()
+            });
+            assert_eq!(is_there, [true, true, false], "{old_clock_ms} ms, then {used_ms}");
+        }
+    }
 }
