@@ -100,7 +100,6 @@ async fn the_only_copy_in_memory_is_saved_before_any_node_is_stopped() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn two_lost_disks_are_no_second_cluster_and_the_third_is_recovered() {
     let mut cluster = with_key().await;
     join_at(&cluster, 3);
@@ -115,7 +114,6 @@ async fn two_lost_disks_are_no_second_cluster_and_the_third_is_recovered() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_copy_in_memory_is_saved_first_even_if_a_directory_is_as_new() {
     let mut cluster = with_key().await;
     // The leader's directory has all that node 2 has applied.
@@ -136,7 +134,6 @@ async fn a_copy_in_memory_is_saved_first_even_if_a_directory_is_as_new() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_missing_or_unknown_token_is_named_first_and_empty_nodes_do_not_hide_it() {
     let mut cluster = with_key().await;
     join_at(&cluster, 3);
@@ -173,7 +170,6 @@ async fn a_missing_or_unknown_token_is_named_first_and_empty_nodes_do_not_hide_i
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wiped_voter_is_no_learner_and_its_status_is_no_admission() {
     let mut cluster = with_key().await;
     join_at(&cluster, 3);
@@ -189,7 +185,6 @@ async fn a_wiped_voter_is_no_learner_and_its_status_is_no_admission() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_without_data_count_nothing_and_are_sent_to_a_backup() {
     let mut cluster = with_key().await;
     join_at(&cluster, 3);
@@ -207,7 +202,6 @@ async fn nodes_without_data_count_nothing_and_are_sent_to_a_backup() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_split_comes_after_a_copy_in_memory_and_is_described_once() {
     let mut cluster = with_key().await;
     lose_disks(&mut cluster, &[1, 2]);
@@ -231,7 +225,6 @@ async fn a_split_comes_after_a_copy_in_memory_and_is_described_once() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wiped_standby_is_not_blamed_on_the_network() {
     let mut cluster = Cluster::start_one_of(quorate(), 2, "");
     cluster.leader().await;
@@ -254,7 +247,6 @@ async fn a_wiped_standby_is_not_blamed_on_the_network() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_voter_that_a_restore_left_empty_gets_one_warning_and_is_replaced() {
     let mut cluster = with_key().await;
     join_at(&cluster, 1);
@@ -327,7 +319,6 @@ async fn neither_a_cured_outage_nor_planned_changes_of_leader_leave_a_warning() 
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_archiver_that_runs_and_does_not_report_gets_a_warning_before_the_alarm() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("a", "1").await.unwrap();

@@ -201,7 +201,6 @@ fn the_peer_secret_is_changed_while_any_node_may_restart() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_secret_that_is_taken_out_of_the_file_stays_in_force() {
     let mut cluster = Setup::new(quorate(), 2).prepare();
     sh(&cluster, "umask 077; head -c 32 /dev/urandom | base64 > secret");

@@ -44,7 +44,6 @@ async fn a_wrong_clock_is_named_and_moves_no_leadership() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_link_that_is_slow_in_one_direction_is_not_a_wrong_clock() {
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     let from = cluster.leader().await % 3 + 1;

@@ -37,7 +37,6 @@ async fn a_second_process_on_a_directory_ends_with_73_and_names_the_first() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_directory_of_another_node_or_cluster_ends_with_65() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.settled().await;
@@ -56,7 +55,6 @@ async fn the_directory_of_another_node_or_cluster_ends_with_65() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_empty_disk_under_an_old_id_ends_with_65_and_does_not_vote() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -81,7 +79,6 @@ async fn an_empty_disk_under_an_old_id_ends_with_65_and_does_not_vote() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_log_damaged_in_its_middle_ends_with_76_and_says_where() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -125,7 +122,6 @@ async fn a_taken_port_and_a_wrong_file_end_with_78() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_full_disk_ends_the_node_with_74_and_loses_nothing() {
     // A file size limit simulates a full disk: the write fails, and the process must exit.
     let mut cluster = Cluster::start(quorate(), 1, "");
@@ -184,7 +180,7 @@ async fn member_replace_finishes_though_its_output_is_closed() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_cluster_outlives_one_of_its_nodes_though_its_log_is_not_read() {
     for full in [false, true] {
         let cluster = Setup::new(quorate(), 3).prepare();
@@ -220,7 +216,6 @@ async fn a_cluster_outlives_one_of_its_nodes_though_its_log_is_not_read() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_keep_serving_while_the_reader_of_their_log_is_stalled() {
     for words in [&["node", "--id", "1"][..], &["cluster"]] {
         let cluster = Setup::new(quorate(), 1).prepare();

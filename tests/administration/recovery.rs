@@ -7,7 +7,6 @@ use quorate_harness::{Cluster, run, split, wait_until};
 use crate::quorate;
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lost_admin_token_is_replaced_at_a_follower_and_no_other_token_changes() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let follower = cluster.leader().await % 3 + 1;
@@ -45,7 +44,6 @@ async fn a_lost_admin_token_is_replaced_at_a_follower_and_no_other_token_changes
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_refuses_a_log_that_is_shorter_than_that_of_a_node_or_a_directory() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("early", "1").await.unwrap();

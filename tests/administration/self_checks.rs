@@ -124,7 +124,6 @@ async fn one_replaced_file_of_the_log_or_of_the_values_is_noticed() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn readers_of_the_history_do_not_end_a_node_that_has_lost_its_directory() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -180,7 +179,6 @@ async fn a_configuration_that_would_not_come_back_is_reported_and_the_node_is_no
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn listed_nodes_that_are_not_members_are_reported() {
     let cluster = Cluster::start_one_of(quorate(), 3, "");
     cluster.leader().await;
@@ -206,7 +204,6 @@ async fn a_second_process_on_a_copy_of_a_disk_is_reported() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_without_space_steps_aside_despite_its_priority() {
     let mut cluster = Setup::new(quorate(), 3).more("min_free_bytes = 0\n").prepare();
     cluster.edit_config("id = 1\n", "id = 1\npriority = 9\n");
@@ -240,7 +237,6 @@ async fn a_leader_with_a_slow_disk_steps_aside() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_cannot_check_a_token_is_not_called_dead() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -264,7 +260,6 @@ async fn a_node_that_cannot_check_a_token_is_not_called_dead() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_does_not_advise_replacing_a_node_that_the_others_never_met() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("precious", "1").await.unwrap();

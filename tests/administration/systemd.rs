@@ -44,7 +44,6 @@ fn receive_until(socket: &UnixDatagram, text: &str) -> String {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_first_of_three_nodes_finishes_its_start_and_feeds_the_watchdog_without_a_leader() {
     let mut cluster = Setup::new(quorate(), 3).prepare();
     let (mut node, socket) = start_supervised(&cluster);
@@ -95,7 +94,6 @@ fn a_socket_in_the_abstract_namespace_is_notified() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn sighup_changes_the_log_level_and_a_broken_file_ends_nothing() {
     let mut cluster = Cluster::start(quorate(), 1, "[log]\nlevel = 'warn'\n");
     cluster.leader().await;
@@ -111,7 +109,6 @@ async fn sighup_changes_the_log_level_and_a_broken_file_ends_nothing() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn sighup_keeps_the_old_certificate_if_the_new_one_is_unusable() {
     let mut cluster = Setup::new(quorate(), 1).more("[tls]\nmode = 'require'\n").prepare();
     cluster.quorate(&["certs", "init"]).success();
@@ -128,7 +125,6 @@ fn sighup_keeps_the_old_certificate_if_the_new_one_is_unusable() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_waits_for_a_linked_disk_and_survives_sighup_meanwhile() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("a", "kept").await.unwrap();

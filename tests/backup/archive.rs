@@ -182,7 +182,6 @@ async fn a_past_moment_has_its_keys_leases_and_quotas_and_undoes_a_mistake() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_start_without_keep_leaves_the_archives_reach_as_it_was() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -249,7 +248,6 @@ async fn a_long_time_without_the_destination_is_an_alarm_and_then_a_gap_with_a_n
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_missing_log_or_base_is_noticed_and_the_follower_writes_a_new_base() {
     let (cluster, archive, follower) = started(1, "").await;
     let before = archive.await_put(&cluster, "one").await;
@@ -276,7 +274,6 @@ async fn a_missing_log_or_base_is_noticed_and_the_follower_writes_a_new_base() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn another_cluster_or_an_emptied_one_cannot_take_an_archive_over() {
     let (mut cluster, archive, mut follower) = started(1, "").await;
     cluster.kill(1);
@@ -300,7 +297,6 @@ async fn another_cluster_or_an_emptied_one_cannot_take_an_archive_over() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_earlier_warning_does_not_hide_why_the_follower_has_stopped_archiving() {
     let mut cluster = Setup::new(quorate(), 1).prepare();
     let archive = Archive::beside(&cluster);
@@ -316,7 +312,6 @@ async fn an_earlier_warning_does_not_hide_why_the_follower_has_stopped_archiving
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn disks_that_were_put_back_begin_a_new_timeline_although_their_log_has_grown_again() {
     let (mut cluster, archive, follower) = started(1, "").await;
     cluster.kill(1);
@@ -336,7 +331,6 @@ async fn disks_that_were_put_back_begin_a_new_timeline_although_their_log_has_gr
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn old_files_are_removed_and_the_kept_time_stays_covered() {
     let (cluster, archive, follower) = started(1, "").await;
     drop(follower);
@@ -362,7 +356,6 @@ async fn old_files_are_removed_and_the_kept_time_stays_covered() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn after_an_abandoned_restore_a_timeline_must_be_named_until_a_new_one_begins() {
     let (mut cluster, archive, follower) = started(1, "").await;
     cluster.kill(1);
@@ -389,7 +382,6 @@ async fn after_an_abandoned_restore_a_timeline_must_be_named_until_a_new_one_beg
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_copy_has_its_own_alarm_and_an_unmounted_archive_is_not_begun_anew_unasked() {
     let (cluster, archive, follower) = started(1, "").await;
     await_status(&cluster, "has revision", true);
@@ -409,7 +401,6 @@ async fn a_copy_has_its_own_alarm_and_an_unmounted_archive_is_not_begun_anew_una
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_running_follower_replaces_a_base_that_is_changed_in_place() {
     let (cluster, archive, _follower) = started(1, "").await;
     await_status(&cluster, "has revision 2", true);

@@ -91,7 +91,6 @@ async fn assert_passed_over(cluster: &Cluster, endpoints: &[String], healthy: u6
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_and_the_archiver_pass_over_a_node_that_has_lost_its_disk() {
     let mut cluster = with_a_key(3).await;
     set_join(&cluster);
@@ -230,7 +229,6 @@ async fn a_backup_waits_for_a_node_that_is_busy_with_other_backups() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_never_advises_stopping_a_node_that_may_have_the_last_copy() {
     let mut cluster = with_a_key(3).await;
     cluster.stop(3);
@@ -266,7 +264,6 @@ async fn empty_and_elect(cluster: &mut Cluster) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_prefers_the_data_to_the_later_term_of_an_emptied_node() {
     let mut cluster = with_a_key(3).await;
     [3, 2, 1].into_iter().for_each(|id| assert_eq!(cluster.stop(id), Some(0)));

@@ -103,7 +103,6 @@ async fn after_each_kind_of_restore_the_alarm_lasts_until_the_archive_goes_on() 
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_refused_follower_raises_the_alarm_at_once_until_the_cluster_forgets_it() {
     let (_other, archive, _follower) = started(1, "").await;
     let cluster = Cluster::start(quorate(), 1, "");

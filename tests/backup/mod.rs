@@ -97,7 +97,6 @@ async fn a_lost_cluster_is_recovered_from_one_survivor() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_loses_nothing_from_a_survivor_with_a_sled_log() {
     recover_from_a_survivor(&format!("log = \"sled\"\n{SMALL}")).await;
 }
@@ -243,7 +242,6 @@ async fn a_restore_that_was_interrupted_does_not_start_as_an_empty_cluster() {
 
 /// A paused process accepts connections but never answers.
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn backup_and_join_skip_a_paused_node() {
     let cluster = Cluster::start(quorate(), 1, "");
     fill(&cluster, 20).await;
@@ -356,7 +354,7 @@ async fn a_backup_follows_its_path_and_keeps_the_type_of_an_existing_target() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_backup_that_is_not_finished_leaves_nothing_behind() {
     let (cluster, room) = filled_with_room(2_000).await;
     let file = room.join("all.backup");

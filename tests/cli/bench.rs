@@ -114,7 +114,6 @@ async fn reads_change_nothing_and_say_when_they_find_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_open_loop_keeps_its_rate_and_reports_the_shortfall() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -141,7 +140,6 @@ async fn an_open_loop_keeps_its_rate_and_reports_the_shortfall() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn only_runs_of_the_same_kind_are_compared() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -168,7 +166,6 @@ async fn only_runs_of_the_same_kind_are_compared() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_impossible_measurement_is_refused_with_a_reason() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -234,7 +231,6 @@ async fn the_benchmark_runs_again_over_its_own_keys_and_beside_others() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_without_metrics_are_unknown() {
     let cluster = Cluster::start(quorate(), 1, "[metrics]\nenabled = false\n");
     cluster.leader().await;

@@ -133,7 +133,6 @@ async fn a_lock_names_its_holder_and_breaking_it_is_recorded_for_those_that_may_
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_checkpoint_that_one_node_misses_is_a_failure() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.kill(cluster.leader().await % 3 + 1);

@@ -157,7 +157,6 @@ impl Drop for Started {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let folder = TempDir::new().unwrap();
     run(command(folder.path(), &["config", "init"]));

@@ -40,7 +40,6 @@ fn import(cluster: &Cluster, count: usize) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn times_and_authors_outlast_a_restart_and_the_token() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     run(&cluster, "put k first").success();
@@ -219,7 +218,6 @@ async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_rollback_of_patterns_can_be_taken_back_but_not_in_another_cluster() {
     let cluster = Cluster::start(quorate(), 1, "");
     for key in ["r/ns/shop", "r/pods/shop/a", "r/x.io/things/shop/b", "r/pods/other/shop", "q/1"] {
@@ -273,7 +271,6 @@ fn a_rollback_refuses_an_empty_prefix_and_the_backup_of_another_store() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_restored_cluster_records_times_and_takes_a_printed_time_back() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     run(&cluster, "put k first").success();
@@ -292,7 +289,7 @@ fn a_restored_cluster_records_times_and_takes_a_printed_time_back() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_time_is_counted_by_the_leaders_clock_and_a_doubtful_one_writes_nothing() {
     let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
     run(&cluster, "put orders/0 paid").success();

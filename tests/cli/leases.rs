@@ -27,7 +27,6 @@ fn started(size: u64) -> Cluster {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_key_with_a_time_to_live_costs_one_lease_however_often_it_is_written() {
     let mut cluster = started(1);
     let client = cluster.client().await;
@@ -165,7 +164,6 @@ fn assert_ended(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn nothing_that_a_job_started_outlives_a_lost_lock() {
     let cluster = started(1);
     // Two cases: the job exits at once but leaves a child running, or it has already received
@@ -189,7 +187,6 @@ fn nothing_that_a_job_started_outlives_a_lost_lock() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_closed_terminal_or_ctrl_z_does_not_orphan_a_job() {
     let cluster = started(1);
     let mut job = job(&cluster, &DEAF.replace("TERM", "INT"));
@@ -201,7 +198,6 @@ fn a_closed_terminal_or_ctrl_z_does_not_orphan_a_job() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn an_interrupted_waiter_blocks_nobody() {
     let cluster = started(1);
     let mut first = job(&cluster, &DEAF.replace("TERM", "HUP"));
@@ -264,7 +260,6 @@ fn an_exit_code_never_says_more_than_is_known() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn history_survives_a_restart_of_all_nodes_until_it_is_compacted() {
     let mut cluster = started(3);
     for value in ["1", "2", "3"] {

@@ -322,7 +322,6 @@ async fn verify_finds_what_is_missing_different_or_written_twice() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_missing_named_configuration_exits_with_78_for_every_command() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

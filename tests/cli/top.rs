@@ -150,7 +150,6 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_program_that_leaks_a_connection_with_each_watch_stands_out() {
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -278,7 +277,6 @@ async fn the_time_that_a_client_waits_for_its_share_is_shown() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_does_not_answer_is_named_also_without_a_quorum() {
     let mut cluster = Cluster::start(quorate(), 3, "[http]\nenabled = false\nui = false\n");
     cluster.leader().await;
@@ -293,7 +291,6 @@ async fn a_node_that_does_not_answer_is_named_also_without_a_quorum() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_token_with_a_prefix_sees_and_closes_only_its_own_clients() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -362,7 +359,7 @@ async fn names_and_keys_cannot_control_the_terminal() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn in_a_terminal_it_refreshes_sorts_marks_old_figures_and_gives_the_screen_back() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

@@ -14,7 +14,6 @@ const COMMANDS: [&str; 3] =
     ["lock job --ttl 60s", "watch key", "backup follow archive --within 1s"];
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_keep_a_working_token_and_switch_to_a_new_one() {
     let cluster = secured::start().await;
     let admin = cluster.client().await;

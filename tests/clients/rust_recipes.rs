@@ -98,7 +98,6 @@ async fn options_of_a_queue_that_cannot_work_are_refused_before_an_item_is_taken
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn watchers_see_no_delete_when_a_registration_outlasts_an_outage() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;

@@ -30,7 +30,6 @@ async fn the_store_accepts_any_bytes_and_returns_plain_values() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_scan_has_all_entries_and_a_copy_stays_up_to_date_while_leaders_are_killed() {
     const COUNT: usize = 2_500;
     let mut cluster = cluster(3);
@@ -78,7 +77,6 @@ async fn a_client_can_fail_fast_when_no_node_listens() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_unknown_increment_is_resolved_and_counts_once() {
     const COUNT: i64 = 30;
     let mut cluster = cluster(3);

@@ -114,7 +114,7 @@ async fn a_failing_sync_ends_the_node_and_is_not_acknowledged() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_full_disk_ends_the_node_and_loses_nothing() {
     with_failing_disk(async |disk, dir| {
         let (ended, count) = halt(Config::alone(dir), || disk.space(Some(1 << 20))).await;
@@ -229,7 +229,6 @@ async fn a_panic_in_the_state_machine_ends_the_node() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_panic_on_the_checkpoint_thread_ends_the_node() {
     let config = Config::temporary().unwrap().set("raft.snapshot_bytes", 1 << 20);
     // Emptying a small cache would be most of this thread's work, at a low priority.
@@ -288,7 +287,7 @@ async fn a_panic_during_the_start_is_an_error() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn the_client_of_a_leader_that_fails_goes_on_with_the_other_members() {
     let Some(mut command) = own_process() else {
         let disk = Disk::of_this_process().unwrap();

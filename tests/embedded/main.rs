@@ -207,7 +207,6 @@ async fn a_start_that_waits_to_join_can_be_cancelled() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_joins_a_cluster_of_binaries_and_hears_that_it_was_removed() {
     let cluster = Cluster::start(quorate(), 3, "");
     let client = cluster.client().await;
@@ -232,7 +231,6 @@ async fn a_node_joins_a_cluster_of_binaries_and_hears_that_it_was_removed() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_returns_with_an_empty_directory_hears_that_it_is_refused() {
     let cluster = Setup::new(quorate(), 3).prepare();
     let configs = [1, 2, 3].map(|id| Config::load(&cluster.config).unwrap().node(id));

@@ -30,7 +30,6 @@ async fn the_next_copy_takes_over_at_once_after_an_orderly_end() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn resigning_and_closing_without_a_quorum_do_not_wait_for_the_deadline() {
     for (survivor, is_sessionless) in [(0, false), (1, false), (1, true)] {
         let mut nodes = start_all(&Config::temporary_cluster(3).unwrap()).await;

@@ -13,7 +13,6 @@ fn entry(key: &str, value: &str) -> Value {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn every_node_serves_keys_and_leases_and_shows_its_own_writes_at_once() {
     let cluster = steady::start("[http]\nenabled = false\nui = false\n");
     let read = json!({"key": b64("a"), "serializable": true});

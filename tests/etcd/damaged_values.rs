@@ -193,7 +193,6 @@ async fn an_answer_breaks_off_before_a_value_that_is_damaged_or_lost_while_it_is
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_node_goes_on_after_all_its_files_of_values_were_removed() {
     let mut cluster = start(1, SHORT_LOG);
     fill(&cluster, 1);
@@ -210,7 +209,6 @@ fn a_node_goes_on_after_all_its_files_of_values_were_removed() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_value_that_only_the_log_has_replaced_stops_neither_recover_nor_a_start() {
     let mut cluster = start(1, SHORT_LOG);
     fill(&cluster, 1);

@@ -73,7 +73,6 @@ async fn more_large_puts_than_fit_in_memory_wait_and_all_succeed() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn requests_that_share_a_slow_link_may_take_longer_than_the_limit_on_silence() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -216,7 +215,6 @@ async fn keep_alive_streams_that_nobody_reads_hold_up_no_other_renewal() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn waiters_for_a_lock_with_a_long_queue_hold_up_no_large_list() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;

@@ -115,7 +115,6 @@ async fn counters_are_exact_and_see_no_error_when_the_leaders_disk_hangs() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_counter_is_exact_over_a_link_that_repeats_damages_and_breaks() {
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     let leader = cluster.leader().await;
@@ -136,7 +135,6 @@ async fn a_counter_is_exact_over_a_link_that_repeats_damages_and_breaks() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lease_is_renewed_although_the_leader_is_frozen() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -147,7 +145,6 @@ async fn a_lease_is_renewed_although_the_leader_is_frozen() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn without_a_quorum_a_write_gets_code_14_in_time_and_no_leader_means_not_executed() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let node = cluster.others(cluster.leader().await)[0];
@@ -165,7 +162,6 @@ async fn without_a_quorum_a_write_gets_code_14_in_time_and_no_leader_means_not_e
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn large_values_pass_both_ways_and_the_idle_session_is_closed() {
     let cluster = Cluster::start(quorate(), 3, "");
     let follower = follower(&cluster).await;
@@ -213,7 +209,6 @@ transfer_on_stop_ms = 60_000
 ";
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_that_stops_waits_until_a_slow_leader_has_closed_its_session() {
     let mut cluster = Cluster::start(quorate(), 3, PATIENT_STOP);
     let leader = cluster.leader().await;

@@ -42,7 +42,6 @@ fn a_range_larger_than_any_page_is_complete_now_and_at_an_old_revision() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn requests_for_a_revision_that_is_gone_log_the_setting_once() {
     let mut cluster = start(1, "history_bytes = 1_000\n");
     let node = Gateway::at(cluster.endpoint(1));
@@ -67,7 +66,6 @@ fn requests_for_a_revision_that_is_gone_log_the_setting_once() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_revision_from_the_leader_is_not_a_future_one_on_a_follower() {
     let cluster = steady::start("");
     let id = cluster.leader().await;

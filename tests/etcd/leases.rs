@@ -16,7 +16,6 @@ fn number(text: &Value) -> u64 {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lease_ends_on_time_while_another_is_renewed_over_slow_links() {
     let cluster = steady::with_proxies();
     let leader = cluster.leader().await;

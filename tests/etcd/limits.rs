@@ -38,7 +38,6 @@ fn a_body_over_the_limit_is_refused_with_the_limit() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn waiting_calls_share_the_limit_of_http_requests() {
     let cluster = start(1, "[limits]\nhttp_requests = 2\n");
     let node = Gateway::at(cluster.endpoint(1));
@@ -57,7 +56,6 @@ fn waiting_calls_share_the_limit_of_http_requests() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn unfinished_bodies_hold_back_only_the_largest_requests() {
     let cluster = start(1, ARRIVING);
     let node = Gateway::at(cluster.endpoint(1));

@@ -117,7 +117,6 @@ fn an_observer_sees_each_leader_and_its_proclamations() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_abandoned_call_does_not_release_a_lock_that_its_retry_got_at_once() {
     let cluster = steady::start("");
     let leader = cluster.leader().await;
@@ -192,7 +191,6 @@ async fn an_abandoned_call_that_arrives_last_leaves_the_key_of_its_retry_alone()
 
 /// To a node, this case looks the same as an abandoned call whose end it learns of late.
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn of_the_calls_that_share_a_key_only_the_last_to_give_up_removes_it() {
     let (cluster, gateway, follower, _) = held_by_another().await;
     let other = Gateway::at(cluster.endpoint(follower));
@@ -214,7 +212,6 @@ async fn of_the_calls_that_share_a_key_only_the_last_to_give_up_removes_it() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_elected_candidate_has_its_own_value_whatever_an_abandoned_call_wrote() {
     let (cluster, gateway, follower, held) = held_by_another().await;
     let mut request = contender(&gateway, 2);
@@ -230,7 +227,6 @@ async fn an_elected_candidate_has_its_own_value_whatever_an_abandoned_call_wrote
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn abandoned_calls_that_arrive_late_neither_take_nor_release_a_lock() {
     let (cluster, gateway, follower, held) = held_by_another().await;
     let slow = Gateway::at(cluster.endpoint(follower));

@@ -104,7 +104,6 @@ fn a_raised_alarm_holds_until_it_is_cleared() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn hashes_follow_the_keys_and_a_node_without_a_leader_still_reports() {
     let mut cluster = start(3, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -129,7 +128,6 @@ fn hashes_follow_the_keys_and_a_node_without_a_leader_still_reports() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_snapshot_is_a_backup_that_can_be_restored() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));

@@ -22,7 +22,6 @@ pub(crate) fn assert_refused(node: &Gateway, path: &str, request: &Value, words:
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_lists_members_moves_the_leadership_and_removes_the_leader() {
     let cluster = steady::start("");
     let asked = cluster.leader().await % 3 + 1;
@@ -94,7 +93,6 @@ fn a_learner_stays_one_through_an_update_and_is_promoted_once_it_has_the_log() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn an_added_member_costs_no_quorum_and_announces_its_client_address_when_it_joins() {
     let mut cluster = Cluster::start_one_of(quorate(), 3, "");
     let node = Gateway::at(cluster.endpoint(1));

@@ -42,7 +42,6 @@ async fn member_ids_differ_as_doubles_and_only_a_whole_id_names_a_member() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_series_of_etcds_alerts_follow_a_lost_member_and_a_lost_quorum() {
     let mut cluster = start(3, "");
     let node = Gateway::at(cluster.endpoint(1));

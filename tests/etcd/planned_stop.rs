@@ -67,7 +67,6 @@ async fn stop_under_load(cluster: &mut Cluster, stopped: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopping_follower_answers_every_call_that_it_has_accepted() {
     let mut cluster = steady::start("");
     let follower = cluster.leader().await % 3 + 1;
@@ -75,7 +74,6 @@ async fn a_stopping_follower_answers_every_call_that_it_has_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopping_leader_fails_no_call_at_any_node() {
     let mut cluster = steady::start("");
     let leader = cluster.leader().await;
@@ -83,7 +81,6 @@ async fn a_stopping_leader_fails_no_call_at_any_node() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_stopping_node_serves_on_for_its_delay_but_is_not_ready() {
     let cluster = start(1, "[runtime]\nstop_delay_ms = 60_000\n");
     let node = Gateway::at(cluster.endpoint(1));
@@ -100,7 +97,6 @@ fn a_stopping_node_serves_on_for_its_delay_but_is_not_ready() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_starts_alone_never_gives_a_watch_the_final_error() {
     let mut cluster = start(3, "");
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));

@@ -12,7 +12,6 @@ fn the_version_is_the_configured_one() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_that_has_just_lost_its_quorum_is_not_healthy() {
     let mut cluster = start(3, "");
     let leader = cluster.leader().await;

@@ -88,7 +88,6 @@ async fn a_member_that_does_not_know_what_it_has_served_waits_for_a_leader() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_member_that_receives_no_entries_acknowledges_no_write() {
     let cluster = steady::with_proxies();
     let leader = cluster.leader().await;

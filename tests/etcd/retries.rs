@@ -74,7 +74,6 @@ async fn at_the_quota_a_retry_gets_its_first_reply_by_every_protocol_at_every_no
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_retry_gets_its_first_reply_under_an_operators_alarm() {
     let cluster = start(3, "");
     let leader = cluster.leader().await;

@@ -66,7 +66,6 @@ async fn followers_answer_while_the_leader_gets_no_acknowledgement(size: u64) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn followers_of_three_commit_and_read_without_a_second_trip() {
     followers_answer_while_the_leader_gets_no_acknowledgement(3).await;
 }

@@ -54,7 +54,6 @@ fn requests_may_be_cut_anywhere_but_must_be_short_objects() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_keep_alive_stream_answers_in_order_and_ends_with_its_requests() {
     let cluster = steady::start("");
     Gateway::at(cluster.endpoint(1)).ok("/lease/grant", &json!({"ID": 7, "TTL": 600}));
@@ -113,7 +112,6 @@ fn streams_have_their_own_limit_and_a_client_that_leaves_frees_its_place() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn only_a_stream_that_requires_a_leader_ends_without_one() {
     let (mut cluster, gateway) = start(3, "");
     let mut patient = stream(&cluster);
@@ -134,7 +132,6 @@ fn only_a_stream_that_requires_a_leader_ends_without_one() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_stream_needs_its_rights_for_as_long_as_it_lasts() {
     let (cluster, gateway) = start(1, "");
     let mut anonymous = stream(&cluster);

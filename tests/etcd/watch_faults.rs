@@ -79,7 +79,6 @@ impl Watched {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_misses_nothing_across_a_partition_and_a_failover() {
     let mut watched = Watched::start().await;
     let old = watched.cluster.leader().await;
@@ -97,7 +96,6 @@ async fn a_watch_misses_nothing_across_a_partition_and_a_failover() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_misses_nothing_when_its_member_installs_a_snapshot() {
     let mut watched = Watched::start().await;
     let away = watched.cluster.leader().await % 3 + 1;

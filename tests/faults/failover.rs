@@ -143,7 +143,6 @@ async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("key", "with a quorum").await.unwrap();
@@ -194,7 +193,6 @@ async fn all_nodes_killed_at_once_come_back_with_everything() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopping_node_answers_requests_in_flight_and_exits_with_0() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -219,7 +217,6 @@ fn unread_bytes(address: &str) -> u64 {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_that_is_given_one_address_outlives_that_node_unless_it_must_not_learn() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;

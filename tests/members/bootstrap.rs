@@ -202,7 +202,6 @@ async fn a_wiped_node_that_already_tries_to_join_can_be_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_restore_overwrites_a_refused_start_but_no_data() {
     let mut site = Site::with_data(&[1]).await;
     let backup = site.path(1, ".backup");
@@ -245,7 +244,6 @@ async fn two_empty_disks_wait_for_the_node_with_the_data() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn removed_nodes_that_return_empty_do_not_begin_the_cluster_again() {
     let mut site = Site::with_data(THREE).await;
     for id in [2, 3] {
@@ -262,7 +260,6 @@ async fn removed_nodes_that_return_empty_do_not_begin_the_cluster_again() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_corrected_file_needs_no_cleanup_and_a_wiped_directory_does_no_harm() {
     let mut site = Site::new();
     site.start(1, THREE, &[]);
@@ -281,7 +278,6 @@ async fn a_corrected_file_needs_no_cleanup_and_a_wiped_directory_does_no_harm() 
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn new_nodes_begin_once_the_missing_one_is_taken_out_of_their_lists() {
     let mut site = Site::new();
     [1, 2].into_iter().for_each(|id| site.start(id, THREE, &[]));
@@ -292,7 +288,6 @@ async fn new_nodes_begin_once_the_missing_one_is_taken_out_of_their_lists() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_bootstrap_member_that_the_others_began_without_takes_part_later() {
     let mut site = Site::new();
     site.bootstrap_without_third([1, 2]);

@@ -75,7 +75,6 @@ async fn a_forced_move_is_done_or_unknown() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_removal_that_outlasts_its_leader_is_not_called_refused() {
     let mut cluster = Cluster::start(quorate(), 3, STEADY);
     let leader = cluster.leader().await;
@@ -96,7 +95,6 @@ async fn a_removal_that_outlasts_its_leader_is_not_called_refused() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_quota_is_unknown_only_if_it_was_sent() {
     let mut cluster = Cluster::start(quorate(), 2, STEADY);
     let leader = cluster.leader().await;

@@ -24,7 +24,6 @@ async fn await_status(cluster: &Cluster, text: &str) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn leadership_returns_to_a_node_by_its_own_file_unless_an_operator_chose_another() {
     let mut cluster = Setup::new(quorate(), 3).prepare();
     for (id, preferred) in [(1, 2), (2, 1), (3, 3)] {
@@ -57,7 +56,6 @@ async fn a_node_that_joins_takes_over_once_it_votes() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopping_leader_hands_over_to_the_nearest_voter() {
     let timeouts = format!("{STEADY}heartbeat_ms = 300\n");
     let mut cluster = Setup::new(quorate(), 3).more(&timeouts).proxies(1).prepare();

@@ -31,7 +31,6 @@ async fn with_an_unaware_node() -> (Cluster, u64) {
 /// Each command is repeated, because the other nodes may miss its short deadline. The removed
 /// node's list never changes, so a command that relies on it fails every time.
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn members_and_replace_do_not_trust_a_removed_node_that_they_connect_to() {
     let (cluster, removed) = with_an_unaware_node().await;
     wait_until("a list without the removed node", || {

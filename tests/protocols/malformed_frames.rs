@@ -96,7 +96,6 @@ fn upgrade(address: &str, path: &str, headers: &str) -> Result<TcpStream, String
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_frame_that_announces_a_terabyte_is_refused_at_its_header() {
     let cluster = Setup::new(quorate(), 1).count_heap().start();
     cluster.leader().await;

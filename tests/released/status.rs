@@ -51,7 +51,6 @@ fn the_json_of_a_cluster_with_one_version_has_the_newest_level_and_no_downgrade(
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_script_waits_until_a_node_is_safe_to_stop() {
     let mut cluster = setup().start();
     assert_eq!(ask(&cluster, "3 --wait 30s"), (Some(0), "safe to stop node 3".into()));
@@ -77,7 +76,6 @@ fn a_script_waits_until_a_node_is_safe_to_stop() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_link_that_is_too_slow_for_the_timeout_is_measured_and_reported() {
     let mut cluster = setup().proxies(1).prepare();
     for way in [Way::nodes(1, 3), Way::nodes(3, 1)] {

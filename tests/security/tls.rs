@@ -243,7 +243,6 @@ fn install(cluster: &Cluster, node: u64, params: &CertificateParams) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_finds_a_certificate_that_lacks_the_name_of_an_endpoint() {
     let mut cluster = prepared_as(Setup::new(quorate(), 1), "\"require\"");
     install(&cluster, 1, &CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
@@ -420,7 +419,6 @@ async fn restart_each(cluster: &mut Cluster, load: &Load) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
     let mut cluster = prepared("\"require\"");
     let mut old = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();

@@ -192,14 +192,12 @@ fn json_and_table_have_an_effect() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_peer_address_is_named_as_such() {
     let peer = r#"$(sed -n 's/^peer = "\(.*\)"/\1/p' config.toml)"#;
     Shell::new().refused(&format!("quorate --endpoints {peer} ls"), "peer address");
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_beyond_the_limit_names_the_limit() {
     let shell = Shell::with("[limits]\nwatches = 1");
     let client = shell.cluster.client().await;

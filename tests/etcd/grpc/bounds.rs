@@ -25,7 +25,6 @@ async fn a_stream_over_the_limit_is_refused_and_a_canceled_one_makes_room() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_write_keeps_its_slot_after_its_client_gives_up() {
     let mut cluster = start(2, "[limits]\nhttp_requests = 1\n");
     cluster.kill(2);

@@ -13,7 +13,6 @@ use super::client::{Grpc, PUT, code, entry, framed};
 use crate::etcd::{Gateway, quorate, start, steady};
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn more_calls_than_slots_each_run_once_through_any_node() {
     let cluster = steady::start("[limits]\nhttp_requests = 64\nwindow = 64\n");
     for (done, address) in (1..).zip(cluster.endpoints()) {

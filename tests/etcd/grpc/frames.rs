@@ -135,7 +135,6 @@ async fn there_is_no_grpc_if_the_api_is_off() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_client_may_ping_as_often_as_it_likes_and_a_stop_sends_goaway() {
     let cluster = start(1, "");
     let mut socket = connect(&cluster, (0..100).map(|number| frame(PING, 0, 0, &[number; 8])));
@@ -145,7 +144,6 @@ fn a_client_may_ping_as_often_as_it_likes_and_a_stop_sends_goaway() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_silent_connection_is_closed_and_an_idle_one_that_answers_pings_is_not() {
     let cluster = start(1, "");
     let idle = Grpc::at(cluster.endpoint(1)).await;

@@ -34,7 +34,6 @@ fn assert_cause<T>(result: Result<T, Status>, words: &str, cause: &str) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn any_node_opens_renews_and_closes_a_session_and_answers_a_retry() {
     let cluster = steady::start("");
     for (round, address) in (1..).zip(cluster.endpoints()) {

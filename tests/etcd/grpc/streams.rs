@@ -76,7 +76,6 @@ async fn thousands_of_renewals_may_arrive_at_once() {
 
 /// A health request is encoded like a single string, and its response like a single number.
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_without_a_leader_is_not_serving_and_ends_the_calls_that_require_one() {
     let mut cluster = start(2, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -96,7 +95,6 @@ async fn a_node_without_a_leader_is_not_serving_and_ends_the_calls_that_require_
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stop_ends_streams_with_a_code_that_clients_retry() {
     let cluster = start(1, "");
     let watch = Grpc::at(cluster.endpoint(1)).await.watch("a").await.unwrap();

@@ -184,7 +184,6 @@ fn a_snapshot_in_etcds_format_keeps_what_only_quorate_has() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn nodes_that_were_restored_with_different_histories_are_not_one_cluster() {
     let cluster = start(1, "");
     fill(&Gateway::at(cluster.endpoint(1)));

@@ -12,7 +12,6 @@ fn export(revision: u64) -> String {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn an_import_raises_the_revision_above_the_exports_and_compacts_the_older_ones() {
     let mut cluster = start(3, "");
     let node = Gateway::at(cluster.endpoint(2));

@@ -105,7 +105,6 @@ fn stored_snapshots_with_logins_off_stay_closed_through_etcds_restore() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn new_users_neither_replace_a_restored_token_nor_lend_it_their_rights() {
     let cluster = start(1, "");
     let admin = cluster.quorate(&["auth", "init"]).trimmed().success();

@@ -23,7 +23,7 @@ fn stopped() -> Host {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn doctor_gives_the_refusal_of_a_start() {
     let mut host = stopped();
     ask(&host, "doctor data").success();
@@ -46,7 +46,6 @@ fn doctor_gives_the_refusal_of_a_start() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_node_with_a_config_toml_does_not_serve_outlived_data_either() {
     let mut host = stopped();
     host.shell("printf 'gone on' > data/outlived");
@@ -58,7 +57,6 @@ fn a_node_with_a_config_toml_does_not_serve_outlived_data_either() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_removed_marker_is_reported_before_a_start_empties_the_member_and_the_advice_works() {
     let mut hosts = bootstrap_members(3, "");
     serve(&mut hosts, Quorate);

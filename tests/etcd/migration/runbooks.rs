@@ -17,7 +17,6 @@ fn cluster(size: usize, more: &str) -> Vec<Host> {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_bootstrap_member_that_starts_late_as_existing_joins_and_votes() {
     let mut hosts = bootstrap_members(3, "");
     for host in &mut hosts[..2] {
@@ -36,7 +35,6 @@ fn a_bootstrap_member_that_starts_late_as_existing_joins_and_votes() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn members_restart_without_their_initial_flags() {
     // Their certificates must name the host that the other member knows.
     let mut hosts = bootstrap_members(2, "--peer-auto-tls");

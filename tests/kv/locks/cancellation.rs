@@ -197,7 +197,6 @@ async fn a_write_that_was_given_up_and_arrived_first_is_undone_alone() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_command_that_was_killed_does_not_displace_its_successor() {
     for words in [["lock", "job", "--holder", "contender"], ["elect", "job", "contender", "-q"]] {
         let cluster = cluster(1);

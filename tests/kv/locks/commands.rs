@@ -53,7 +53,7 @@ fn a_command_leaves_the_wait_queue_however_it_ends() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn descendants_in_other_groups_and_sessions_end_with_the_job() {
     let cluster = cluster(1);
     let file = cluster.dir.path().join("ids");
@@ -92,7 +92,6 @@ fn a_job_that_asks_at_the_terminal_fails_instead_of_stopping() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn an_export_with_a_held_lock_is_imported_without_the_lock() {
     let cluster = cluster(1);
     let mut holder = join(&cluster);

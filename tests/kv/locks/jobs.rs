@@ -36,7 +36,6 @@ fn pid(id: &str) -> Pid {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_job_ends_before_the_lock_passes_on_from_a_killed_or_stopped_command() {
     let cluster = cluster(1);
     for sent in [Signal::KILL, Signal::STOP] {
@@ -52,7 +51,6 @@ fn a_job_ends_before_the_lock_passes_on_from_a_killed_or_stopped_command() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_job_outlasts_the_time_to_live_while_the_lock_is_renewed() {
     output(&cluster(1), &["lock", "job", "--ttl", "4s", "--", "sleep", "6"]);
 }
@@ -67,7 +65,6 @@ fn a_job_ends_with_its_killed_guardian() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn background_processes_of_a_job_end_before_its_lock_is_released() {
     let cluster = cluster(1);
     let (mut holder, _) = begin(&cluster, &["lock", "job", "--", "sh", "-c"], "exit 7");
@@ -91,7 +88,6 @@ fn the_command_of_a_watch_ends_with_it() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_nodes_of_a_cluster_end_with_it() {
     for sent in [Signal::HUP, Signal::KILL] {
         let cluster = Setup::new(quorate(), 1).prepare();

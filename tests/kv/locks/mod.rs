@@ -138,7 +138,6 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work() {
     let cluster = Setup::new(quorate(), 1).proxies(1).start();
     let held = cluster.client().await.lock("job").ttl(3 * SHORT).acquire().await.unwrap();
@@ -241,7 +240,6 @@ async fn taking_several_locks_does_not_deadlock() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_key_is_deleted_with_its_lease_and_watches_get_the_reason() {
     let cluster = cluster(1);
     let client = cluster.client().await;
@@ -283,7 +281,6 @@ async fn a_long_range_is_read_at_one_revision_while_it_is_written() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn resolve_gives_a_final_answer() {
     let cluster = cluster(3);
     let others = cluster.client().await;
@@ -323,7 +320,6 @@ async fn resolve_gives_a_final_answer() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     let cluster = cluster(3);
     let client = cluster.client().await;
@@ -365,7 +361,6 @@ fn take_and_die(endpoints: Vec<String>) -> Bytes {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn unacknowledged_queue_items_return_and_each_counts_once() {
     const COUNT: i64 = 30;
     let mut cluster = cluster(3);
@@ -408,7 +403,6 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_item_whose_put_got_no_answer_is_queued_once_by_following_the_error() {
     let cluster = cluster(1);
     cluster.leader().await;

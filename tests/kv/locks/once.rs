@@ -124,7 +124,6 @@ fn a_failed_run_does_not_count() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn one_waiter_takes_over_from_a_killed_machine() {
     let cluster = cluster(1);
     let first = join(&cluster, "ann", &["--ttl", "6s"]);
@@ -157,7 +156,6 @@ fn a_run_that_has_lost_its_lock_shows_as_interrupted() {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_success_is_recorded_after_an_outage() {
     let mut cluster = cluster(1);
     let mut holder = join(&cluster, "ann", &["--ttl", "10m"]);

@@ -112,7 +112,6 @@ async fn a_future_that_is_dropped_at_any_step_leaves_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn waiting_and_leaving_outlast_an_outage() {
     let mut cluster = cluster(1);
     let client = cluster.client().await;

@@ -83,7 +83,6 @@ async fn memory_that_the_pool_does_not_count_is_freed_too() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn long_answers_for_many_unread_websockets_share_their_value() {
     leave_unread(&Op::Range(Range::of(KeyRange::all()))).await;
 }

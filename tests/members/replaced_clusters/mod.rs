@@ -36,7 +36,6 @@ fn restore(cluster: &mut Cluster, backup: &str, options: &[&str]) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn sessions_and_watches_are_not_valid_in_a_recreated_cluster() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     go_on_in_another_store(&mut cluster, |cluster| {
@@ -47,7 +46,6 @@ async fn sessions_and_watches_are_not_valid_in_a_recreated_cluster() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn sessions_and_watches_are_not_valid_in_a_restored_cluster() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("kept", "value").await.unwrap();

@@ -80,7 +80,6 @@ async fn a_wrong_clock_still_raises_the_revision_and_is_reported() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_explicit_jump_is_exact_and_cannot_pass_2_to_the_53() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let revision = cluster.client().await.put("kept", "value").await.unwrap().revision;
@@ -100,7 +99,6 @@ async fn an_explicit_jump_is_exact_and_cannot_pass_2_to_the_53() {
 
 /// The client resumes at a node that has no leader yet, and so still has the backup's revision.
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let client = cluster.client().await;
@@ -133,7 +131,6 @@ async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_scan_does_not_use_its_revision_in_another_store() {
     let mut cluster = Cluster::start(quorate(), 1, "[limits]\nrange_page_entries = 1\n");
     let store = cluster.client().await.store();
@@ -156,7 +153,6 @@ async fn a_scan_does_not_use_its_revision_in_another_store() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn restore_warns_of_a_backup_that_is_ahead_of_the_clock() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let first = save(&cluster, "first");

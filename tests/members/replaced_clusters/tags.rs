@@ -44,7 +44,6 @@ fn tags_do_not_outlast(cluster: &mut Cluster, replace: impl Fn(&mut Cluster)) {
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_tag_is_not_valid_in_a_recreated_cluster() {
     tags_do_not_outlast(&mut Cluster::start(quorate(), 1, ""), |cluster| {
         cluster.kill(1);
@@ -61,7 +60,6 @@ fn a_tag_is_not_valid_in_another_restore_with_the_same_revisions() {
 
 /// Without a checkpoint, a node learns its store id anew from the log.
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_tag_is_valid_at_a_node_that_has_just_restarted() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let follower = cluster.leader().await % 3 + 1;

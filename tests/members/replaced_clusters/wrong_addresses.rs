@@ -52,7 +52,6 @@ async fn a_list_whose_nodes_disagree_is_refused_on_every_kind_of_connection() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_waits_for_its_cluster_and_keeps_its_session_and_its_watch() {
     let (mut own, staging) = two_clusters().await;
     let client = wrong_first(&own, &staging).cluster(&own.name).connect().await.unwrap();
@@ -71,7 +70,6 @@ async fn a_client_waits_for_its_cluster_and_keeps_its_session_and_its_watch() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_address_that_passes_to_another_cluster_is_not_followed() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -127,7 +125,6 @@ async fn commands_refuse_a_mixed_list_unless_the_cluster_is_named() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_keep_to_the_name_in_the_configuration_that_lists_the_nodes() {
     let (own, staging) = two_clusters().await;
     let config = std::fs::read_to_string(&own.config).unwrap();
@@ -159,7 +156,6 @@ async fn a_token_error_of_another_cluster_fails_no_call() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_learned_address_does_not_lead_to_another_cluster_of_the_same_name() {
     let other = Cluster::start(quorate(), 1, "");
     other.client().await.put("name", "other").await.unwrap();

@@ -45,7 +45,6 @@ async fn a_balancer_finds_the_leader_under_its_own_host_name_and_the_page_below_
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_idle_connection_stays_open_unless_it_is_over_the_limit() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 1\n");
     logged(&cluster, 1, "serves clients").await;
@@ -64,7 +63,6 @@ async fn an_idle_connection_stays_open_unless_it_is_over_the_limit() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_show_why_a_node_refuses_and_the_log_says_it_once() {
     let cluster = Cluster::start(quorate(), 1, "[http]\nenabled = false\n");
     cluster.leader().await;
@@ -145,7 +143,6 @@ fn proxy_without_websockets(node: String) -> String {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn export_works_through_a_proxy_without_websockets() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

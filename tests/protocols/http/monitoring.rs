@@ -115,7 +115,6 @@ async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_end_of_a_watch_is_counted_and_logged_with_its_reason() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -178,7 +177,7 @@ async fn writes_refused_for_space_count_as_failed_and_doctor_names_the_alert() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn doctor_warns_of_a_slow_disk_and_slow_requests() {
     let setup = Setup::new(quorate(), 1).more("[raft]\nelection_timeout_ms = 3_000\n");
     let cluster = setup.disk_faults(Shim::compile().unwrap()).start();
@@ -193,7 +192,6 @@ async fn doctor_warns_of_a_slow_disk_and_slow_requests() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopped_follower_lags_and_then_reaches_the_same_hash() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let follower = cluster.leader().await % 3 + 1;
@@ -217,7 +215,6 @@ async fn a_stopped_follower_lags_and_then_reaches_the_same_hash() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_damaged_checkpoint_is_reported_until_it_is_deleted() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -249,7 +246,6 @@ async fn a_silent_link_between_followers_is_reported() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_json_log_has_one_object_a_line() {
     let mut cluster = Cluster::start(quorate(), 1, "[log]\nformat = \"json\"\n");
     cluster.leader().await;

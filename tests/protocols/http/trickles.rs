@@ -48,7 +48,6 @@ async fn a_head_or_a_body_that_trickles_is_ended() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_grpc_message_that_trickles_is_ended() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

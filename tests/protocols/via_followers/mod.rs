@@ -120,7 +120,6 @@ async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_c
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failover() {
     let mut three = Three::start().await;
     three.served(None, Relay::Always).await;
@@ -138,7 +137,6 @@ async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failove
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_kind_of_request_works_through_a_follower() {
     let three = Three::start().await;
     let (mut socket, session) = three.served(None, Relay::Unreachable(NodeId(three.leader))).await;
@@ -170,7 +168,6 @@ async fn every_kind_of_request_works_through_a_follower() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_write_whose_leader_dies_is_unknown_and_its_retry_is_executed_once() {
     let mut three = Three::start().await;
     let (mut socket, session) = three.served(None, Relay::Always).await;
@@ -191,7 +188,6 @@ async fn a_write_whose_leader_dies_is_unknown_and_its_retry_is_executed_once() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed() {
     let three = Three::start().await;
     three.move_apart().await;

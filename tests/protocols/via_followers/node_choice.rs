@@ -65,7 +65,6 @@ async fn a_client_finds_the_follower_beside_it_even_if_it_was_given_only_the_lea
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_writes_through_a_follower_while_it_does_not_hear_the_leader() {
     let three = Three::start().await;
     let client = three.builder().connect().await.unwrap();
@@ -80,7 +79,6 @@ async fn a_client_writes_through_a_follower_while_it_does_not_hear_the_leader() 
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_new_client_writes_although_the_leader_does_not_hear_it() {
     let three = Three::start().await;
     three.cluster.net().set(way_to(three.leader), Rules::cut());
@@ -90,7 +88,6 @@ async fn a_new_client_writes_although_the_leader_does_not_hear_it() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_does_not_wait_out_the_silence_of_a_vanished_leader() {
     let three = Three::start().await;
     let client = three.builder().silence(10 * TIMEOUT).connect().await.unwrap();
@@ -100,7 +97,6 @@ async fn a_client_does_not_wait_out_the_silence_of_a_vanished_leader() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_leaves_the_node_beside_it_when_that_is_cut_off() {
     let three = Three::start().await;
     three.move_clients_to_follower();
@@ -131,7 +127,6 @@ async fn slow_way_to(node: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn clients_and_commands_work_although_every_handshake_is_slow() {
     let cluster = Cluster::start(quorate(), 1, "");
     let slow = slow_way_to(cluster.endpoint(1)).await;

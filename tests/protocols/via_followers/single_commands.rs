@@ -39,7 +39,6 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
     let cluster = Cluster::start(quorate(), 1, LASTING);
     cluster.leader().await;
@@ -55,7 +54,6 @@ async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
     let three = Three::start().await;
     // Only a session shows that the follower relays. It welcomes a sessionless client even before it

@@ -38,7 +38,6 @@ async fn outdate_follower(three: &Three, writer: &Client) -> u64 {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_nearest_node_answers_unless_it_lacks_a_revision_that_the_client_needs() {
     let (three, writer) = filled().await;
     let min_revision = outdate_follower(&three, &writer).await;
@@ -73,7 +72,6 @@ async fn the_nearest_node_answers_unless_it_lacks_a_revision_that_the_client_nee
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn stale_reads_need_no_quorum() {
     let (mut three, client) = filled().await;
     three.cluster.pause(three.leader);
@@ -91,7 +89,6 @@ async fn stale_reads_need_no_quorum() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stale_read_fails_rather_than_miss_the_clients_own_write() {
     let (three, _) = filled().await;
     let leader = three.cluster.endpoint(three.leader);
@@ -110,7 +107,6 @@ async fn a_stale_read_fails_rather_than_miss_the_clients_own_write() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn stale_reads_continue_in_a_new_store_with_lower_revisions() {
     let (mut three, client) = filled().await;
     let seen = client.put("a", "new").await.unwrap().revision;

@@ -63,7 +63,6 @@ async fn a_page_of_keys_ends_before_it_is_too_large() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_request_counts_before_its_body_is_there_and_a_list_counts_too() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\nhttp_requests = 1\n");
     let (_socket, _) = at_leader(&cluster, &[1]).await;

@@ -48,7 +48,6 @@ fn value(success: &Success) -> Option<String> {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn pipelined_requests_after_hello_are_all_answered() {
     let cluster = Cluster::start(quorate(), 3, STEADY);
     cluster.leader().await;
@@ -74,7 +73,7 @@ async fn pipelined_requests_after_hello_are_all_answered() {
 
 /// Even a single node must not answer before its own sync, and many proposals share one sync.
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn no_write_is_answered_before_its_sync_and_many_share_one() {
     let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
     let (mut socket, _) = at_leader(&cluster, &[1]).await;

@@ -8,7 +8,6 @@ use super::issuer::{Issuer, SECTION, claims, project};
 use crate::quorate;
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_accepts_a_jwt_that_its_leader_refuses() {
     let cluster = Setup::new(quorate(), 3).start();
     let mut signed = Signed::guard(cluster, Issuer::new()).await;

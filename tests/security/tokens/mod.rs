@@ -258,7 +258,6 @@ async fn a_list_that_begins_after_the_tokens_prefix_is_empty() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn refused_writes_do_not_keep_pings_from_renewing_the_session() {
     let cluster = Cluster::start(quorate(), 1, "[session]\nttl_ms = 5000\n");
     cluster.leader().await;

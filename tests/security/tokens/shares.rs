@@ -137,7 +137,6 @@ async fn an_operator_can_delete_when_clients_without_tokens_have_used_everything
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn leaked_websockets_leave_room_at_their_address() {
     let tenants = Tenants::start(1, "[limits]\nconnections_per_address = 80").await;
     let (_kept, why) =
@@ -191,7 +190,6 @@ async fn leaked_connections_to_the_status_page_end_with_their_token() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn leaked_watches_and_streams_leave_room() {
     let tenants = Tenants::start(1, "[limits]\nwatches = 40").await;
     let node = tenants.grpc(&tenants.leaky).await;
@@ -275,7 +273,6 @@ async fn an_alarm_names_the_tenant_that_shortens_the_history() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_alarm_names_a_leak_beside_a_larger_tenant() {
     let tenants = Tenants::start(1, "[limits]\nsessions = 80").await;
     for (secret, count) in [(&tenants.calm, 40), (&tenants.leaky, 32)] {

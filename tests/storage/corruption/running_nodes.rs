@@ -235,7 +235,6 @@ async fn follower_needs_a_damaged_record(texts: &[&str]) -> (Cluster, u64) {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_corrects_a_bit_in_the_record_that_it_reads_for_a_follower() {
     let (cluster, leader) = follower_needs_a_damaged_record(&["balance"]).await;
     wait_until("the report", || cluster.log(leader).contains("has a flipped bit at byte"));

@@ -106,7 +106,6 @@ async fn lists_and_watches_show_exactly_the_acknowledged_writes_across_a_failove
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_object_with_a_lease_expires_under_the_next_leader() {
     let mut cluster = start(3, "");
     let leader = cluster.leader().await;
