@@ -299,6 +299,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_connection_has_room_while_it_holds_less_than_all_have_left_free() {
+        let pool = Arc::new(Pool::default());
+        pool.resize(100, 0, false);
+        let accounts = [(); 2].map(|()| Account::of(&pool));
+        for own in [0, 29, 30, 49, 50] {
+            for other in [0, 40, 99, 100] {
+                let _held =
+                    [0, 1].map(|it| accounts[it].charge(Purpose::Replies, [own, other][it]));
+                let has_room = accounts[0].has_room_for(Purpose::Replies);
+                assert_eq!(has_room, 2 * own + other < 100, "{own} beside {other}");
+            }
+        }
+    }
+
+    #[test]
     fn input_counts_up_to_a_window_and_ends_with_its_connection() {
         let pool = Arc::new(Pool::default());
         let account = Account::of(&pool);

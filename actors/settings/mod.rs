@@ -332,3 +332,18 @@ pub fn peer_frame_bytes(settings: &Settings) -> usize {
     let entry = usize::try_from(settings.limits.request_bytes).unwrap_or(usize::MAX / 4);
     4 * (settings.raft.batch_bytes.max(entry) + (64 << 10))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peers_message_has_room_for_the_largest_batch_and_for_the_largest_entry() {
+        for (batch_bytes, request_bytes) in [(1 << 10, 16 << 20), (16 << 20, 1 << 10)] {
+            let mut settings = fixture::settings(1, None);
+            settings.raft.batch_bytes = batch_bytes;
+            settings.limits.request_bytes = request_bytes;
+            assert!(peer_frame_bytes(&settings) > 16 << 20);
+        }
+    }
+}

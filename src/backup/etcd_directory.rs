@@ -139,3 +139,20 @@ fn damaged(path: &Path, what: &str) -> Error {
     );
     Error::new(Cause::Damaged, text)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_listed_oldest_first_in_whichever_order_they_were_made() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |number: u64| dir.path().join(format!("{number:016x}-{:016x}.wal", 9 * number));
+        for number in (0..17).map(|it| it * 7 % 17) {
+            File::create(file(number)).unwrap();
+            File::create(file(number).with_extension("wal.broken")).unwrap();
+        }
+        assert_eq!(files(dir.path(), "wal").unwrap(), Vec::from_iter((0..17).map(file)));
+        assert!(files(&dir.path().join("missing"), "wal").unwrap().is_empty());
+    }
+}

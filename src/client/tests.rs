@@ -147,6 +147,25 @@ async fn typed_calls_give_typed_answers() {
 }
 
 #[tokio::test]
+async fn a_calls_own_deadline_replaces_that_of_its_client_whether_it_is_longer_or_shorter() {
+    const LONG: Duration = Duration::from_millis(300);
+    const SHORT: Duration = Duration::from_millis(1);
+    let node = Node::start(|_| Reaction::Ignore).await;
+    let client = Client::builder().endpoint(&node.address).connect().await.expect("greeted");
+    let hour = Duration::from_secs(3_600);
+    for (usual, own, least) in
+        [(SHORT, Some(LONG), LONG), (LONG, None, LONG), (hour, Some(SHORT), SHORT)]
+    {
+        let began = std::time::Instant::now();
+        let client = client.with_deadline(usual);
+        let ended = tokio::time::timeout(hour / 60, client.call(put(), own)).await;
+        assert_matches!(ended, Ok(Err(_)));
+        // Deadlines are rounded to the client's clock.
+        assert!(began.elapsed() + SHORT >= least, "{usual:?} and {own:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_write_of_a_lost_block_is_not_sent_again() {
     use crate::guarded_block::Block;
     use crate::lease_deadline::LeaseDeadline;

@@ -372,6 +372,9 @@ impl Config {
 
     /// Whether a key was set explicitly, or has a default that was adapted to other keys. Only a key
     /// that shows no default may behave differently while it is unset.
+    ///
+    /// # Panics
+    /// If the key shows a default.
     #[must_use]
     pub fn is_set(&self, key: &str) -> bool {
         assert!(find(key).is_some_and(|it| it.unset != Unset::Default), "{key} has a default");

@@ -34,12 +34,12 @@ async fn a_lost_admin_token_is_replaced_at_a_follower_and_no_other_token_changes
     wait_until("two audit lines", || log().lines().filter(is_audit).count() == 2);
     assert!(!log().contains(std::fs::read_to_string(format!("{dir}/new")).unwrap().trim()));
 
-    // Without an argument, the directory comes from the configuration. Without a quorum, no token
-    // is issued.
+    // Without an argument, the directory is that of any listed node that runs. Without a quorum, no
+    // token is issued.
     assert!(run(&cluster, "auth recover").success().starts_with("qt_"));
-    (2..=3).for_each(|id| cluster.kill(id));
+    (1..=2).for_each(|id| cluster.kill(id));
     assert_eq!(run(&cluster, "auth recover").code_and_out(), (Some(1), String::new()));
-    cluster.kill(1);
+    cluster.kill(3);
     assert_eq!(run(&cluster, "auth recover").code, Some(69));
 }
 

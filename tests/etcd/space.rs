@@ -5,7 +5,7 @@ use std::assert_matches;
 use quorate_client::Error;
 use quorate_harness::greedy::is_no_space;
 use quorate_harness::raw::{Socket, http};
-use quorate_harness::{Cluster, TIMEOUT, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, split, wait_for};
 use quorate_protocol::wire::client::{Append, Delete, ErrorCode, Op};
 use serde_json::{Value, json};
 
@@ -117,6 +117,33 @@ async fn a_client_that_acknowledges_nothing_cannot_fill_the_store_and_no_write_i
     assert!(keyed(2).post("/kv/put", &swap).1.to_string().contains("stale_request"));
     assert_eq!(keyed(60).ok("/kv/put", &swap)["prev_kv"]["version"], "59");
     assert_eq!(cluster.client().await.get("k").await.unwrap().entry.unwrap().version, 60);
+}
+
+#[tokio::test]
+async fn no_report_shows_a_token_what_another_tenant_has() {
+    let cluster = start(1, "");
+    let file = |name| cluster.dir.path().join(name).to_str().unwrap().to_owned();
+    let run = |token, line: &str| {
+        cluster.quorate(&[vec!["--token-file", &file(token)], split(line)].concat()).success()
+    };
+    cluster.quorate(&["auth", "init", "--out", &file("root")]).success();
+    for name in ["shop", "payroll"] {
+        let rights = format!("--role writer --prefix {name}/ --queue {name}");
+        run("root", &format!("token create {name} {rights} --out {}", file(name)));
+        run("root", &format!("quota set {name}/ 1MB"));
+        run(name, &format!("put {name}/key value --ttl 1h"));
+        run(name, &format!("queue put {name} job"));
+    }
+    let shown = |token, report: &str| {
+        let token = format!("Bearer {}", std::fs::read_to_string(file(token)).unwrap().trim());
+        let node = Gateway::at(cluster.endpoint(1)).with("authorization", &token);
+        node.get(&format!("/v1/{report}")).1.to_string()
+    };
+    for report in ["usage", "usage?depth=2", "usage?prefix=pay", "quotas", "queues", "kv"] {
+        assert!(shown("root", report).contains("payroll"), "{report}");
+        let seen = shown("shop", report);
+        assert!(!seen.contains("payroll"), "{report}: {seen}");
+    }
 }
 
 #[tokio::test]

@@ -114,6 +114,9 @@ fn streams_have_their_own_limit_and_a_client_that_leaves_frees_its_place() {
 #[test]
 fn only_a_stream_that_requires_a_leader_ends_without_one() {
     let (mut cluster, gateway) = start(3, "");
+    // Each thread stops looking at its streams when it has none, and must begin again.
+    (0..8).for_each(|_| drop(stream(&cluster).create("k", json!({}))));
+    std::thread::sleep(std::time::Duration::from_millis(500));
     let mut patient = stream(&cluster);
     let mut strict =
         Chunks::open(cluster.endpoint(1), "/watch", "Grpc-Metadata-Hasleader: true\r\n");

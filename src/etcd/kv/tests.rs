@@ -86,11 +86,11 @@ impl Requests<'_> {
             result: self.draw.pick(&[0, 1, 2, 3]),
             target: self.draw.pick(&[0, 1, 2, 3, 4]),
             key: self.key(),
-            version: Some(version).filter(|_| !self.draw.one_in(5)),
-            create_revision: Some(self.revision()).filter(|_| !self.draw.one_in(5)),
-            mod_revision: Some(self.revision()).filter(|_| !self.draw.one_in(5)),
-            value: Some(self.value()).filter(|_| !self.draw.one_in(5)),
-            lease: Some(lease).filter(|_| !self.draw.one_in(5)),
+            version: (!self.draw.one_in(5)).then_some(version),
+            create_revision: (!self.draw.one_in(5)).then_some(self.revision()),
+            mod_revision: (!self.draw.one_in(5)).then_some(self.revision()),
+            value: (!self.draw.one_in(5)).then_some(self.value()),
+            lease: (!self.draw.one_in(5)).then_some(lease),
             range_end: if self.draw.flag() { Bytes::new() } else { self.range_end() },
         }
     }

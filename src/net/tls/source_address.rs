@@ -38,3 +38,25 @@ pub async fn names_source(
     });
     timeout(LOOKUP_TIME, lookups.buffer_unordered(LOOKUPS).any(ready)).await.unwrap_or(false)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_certificate_names_an_address_in_each_of_its_forms_and_no_neighbour() {
+        let names = ["127.0.0.5", "::1"].map(str::to_owned);
+        let certificate = rcgen::generate_simple_self_signed(names).unwrap().cert;
+        for (source, is_named) in [
+            ("127.0.0.5", true),
+            ("::ffff:127.0.0.5", true),
+            ("::1", true),
+            ("127.0.0.50", false),
+            ("::ffff:127.0.0.4", false),
+            ("::127.0.0.5", false),
+        ] {
+            let found = names_source(certificate.der(), source.parse().unwrap(), &[]).await;
+            assert_eq!(found, is_named, "{source}");
+        }
+    }
+}

@@ -181,22 +181,25 @@ fn what_was_written_meanwhile_comes_from_the_log_however_short_the_state_is() {
 }
 
 #[test]
-fn a_node_that_lacks_committed_entries_has_not_caught_up() {
+fn a_node_that_lacks_committed_entries_or_has_not_applied_them_has_not_caught_up() {
     let mut solo = Solo::new(3, &[], 1, None);
-    let mut get = |from: u64| {
+    let mut get = |from: u64, applies: bool| {
         let entries = (from..from + 10).map(|index| foreign(index, 1)).collect();
         let term = Term(1);
         let prev = at(from - 1, 1);
         let commit = Index(21);
         solo.hear(2, Message::AppendEntries { term, prev, commit, entries });
         solo.sync();
-        apply(&mut solo);
+        if applies {
+            apply(&mut solo);
+        }
         (0..30).for_each(|_| drop(solo.wait(10)));
         let status = solo.node.status();
         (status.applied, status.commit, status.caught_up)
     };
-    assert_eq!(get(2), (Index(11), Index(11), false));
-    assert_eq!(get(12), (Index(21), Index(21), true));
+    assert_eq!(get(2, true), (Index(11), Index(11), false));
+    assert_eq!(get(12, false), (Index(11), Index(21), false));
+    assert_eq!(get(12, true), (Index(21), Index(21), true));
 }
 
 /// Node 1 follows 2, and has entries to apply that are committed.

@@ -31,7 +31,7 @@ pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusRespon
         raft_index: status.commit_index,
         raft_term: header.raft_term,
         raft_applied_index: status.applied_index,
-        errors: errors(&call.api, &status),
+        errors: errors(&status, call.api.has_space_alarm(&status)),
         is_learner: own.is_some_and(is_learner),
         db_size_quota: i64::try_from(status.quota_bytes).unwrap_or(i64::MAX),
         storage_version: call.api.minor_version(),
@@ -55,13 +55,13 @@ pub(super) async fn downgrade(call: &Call, _: DowngradeRequest) -> Result<Downgr
     Err(Error::new(Code::FailedPrecondition, text))
 }
 
-fn errors(api: &Api, status: &Status) -> Vec<String> {
+fn errors(status: &Status, has_space_alarm: bool) -> Vec<String> {
     let id = Api::member_id(NodeId(status.node));
     let unable = match status.leader {
         None => Some(Error::NO_LEADER),
         Some(_) => status.lacks_store().then_some(Error::NO_STORE),
     };
-    let no_space = api.has_space_alarm(status).then_some("NOSPACE");
+    let no_space = has_space_alarm.then_some("NOSPACE");
     let others = status.alarms.iter().map(String::as_str);
     let others = others.filter(|alarm| disables_node(alarm));
     let alarms = no_space.into_iter().chain(others);
@@ -131,6 +131,18 @@ mod tests {
     fn apply(state: &mut StateMachine, command: &Command) {
         let payload = Payload::Command(command.encode());
         state.apply(&Entry { term: Term(1), index: state.applied().next(), payload });
+    }
+
+    #[test]
+    fn only_an_alarm_that_keeps_a_node_from_serving_is_an_error() {
+        let has_error = |alarm: &str| {
+            let status = Status { alarms: vec![alarm.to_owned()], ..Status::default() };
+            errors(&status, false).iter().any(|error| error.contains(alarm))
+        };
+        assert_eq!(
+            ["thread_stuck", "cannot_restart", "of_a_later_version"].map(has_error),
+            [true, false, false]
+        );
     }
 
     #[test]

@@ -37,7 +37,7 @@ impl Oracle {
             }
             QueueAction::GiveBack { number, fence, error, untried, retries } => {
                 let Some(item) = writes.claimed(&queue, number, fence) else { return lost_claim() };
-                Some(writes.give_back(item, error, untried, &retries))
+                Some(writes.give_back(item, error.as_deref(), untried, &retries))
             }
             QueueAction::Retry { number, to } => {
                 writes.find(&queue, number).map(|item| writes.retry(item, to.as_deref()))
@@ -99,11 +99,11 @@ impl Writes<'_> {
     fn give_back(
         &mut self,
         mut item: Item,
-        error: Option<String>,
+        error: Option<&str>,
         untried: bool,
         retries: &Retries,
     ) -> QueueItem {
-        let error = error.as_deref().map(shortened);
+        let error = error.map(shortened);
         item.reported.error = error.or(item.reported.error);
         if !untried {
             return self.fail(item, retries);

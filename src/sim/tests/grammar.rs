@@ -30,7 +30,7 @@ macro_rules! cases {
         match $value {
             $($pattern => {
                 $tally.reached.insert((line!(), stringify!($pattern)));
-                $body;
+                let () = $body;
                 stringify!($pattern)
             })*
         }

@@ -137,3 +137,17 @@ fn a_changed_digit_in_a_peers_incarnation_is_damage() {
     drop(data);
     assert_eq!(code(&dir, &wanted(1, "demo")).unwrap().0, 76);
 }
+
+#[test]
+fn a_reset_keeps_every_earlier_folder_whichever_an_operator_has_removed() {
+    let cases: [(&[u32], u32); 4] = [(&[], 1), (&[1, 2], 3), (&[2], 3), (&[9, 10], 11)];
+    for (kept, next) in cases {
+        let dir = TempDir::new().unwrap();
+        let folder = |number: u32| dir.path().join(format!("replaced-{number}"));
+        kept.iter().for_each(|it| std::fs::create_dir_all(folder(*it).join("log")).unwrap());
+        crate::etcd_member_file::put(dir.path()).unwrap();
+        let replacing = crate::replacing::Replacing::lock(dir.path()).unwrap();
+        assert_eq!(replacing.reset().unwrap(), folder(next));
+        assert!(kept.iter().all(|it| folder(*it).join("log").exists()));
+    }
+}

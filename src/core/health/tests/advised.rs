@@ -147,6 +147,16 @@ fn each_unequal_setting_of_members_is_named_with_its_values() {
     assert!(said[0].starts_with("a.one is 500 on n1, n2, but 1900 on n3"), "{said:?}");
     assert!(said[1].starts_with("a.two is on on n1, n2, but off on n3"), "{said:?}");
 
+    // A blank node lists no members, and the order of the reports is that of their arrival.
+    let blank = Status { node: 4, has_store: Some(false), ..Status::default() };
+    let other = with(3, &["1900", "off"]);
+    let mut reports = [&blank, &first, &equal, &other];
+    for _ in 0..reports.len() {
+        let all = all_alarms(&reports);
+        assert!(said.iter().all(|it| all.contains(it)), "{all:?}");
+        reports.rotate_left(1);
+    }
+
     let changed = Status { awaits_restart: vec!["a.one".into()], ..with(3, &["1900", "off"]) };
     let reports = [&first, &equal, &changed];
     assert_eq!(all_alarms(&reports), said[1..]);

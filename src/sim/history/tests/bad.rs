@@ -245,7 +245,7 @@ fn falsified(op: Op, falsify: impl FnOnce(&mut Run, usize)) -> Run {
     run.done(1, (0, 10), put("7"));
     run.done(1, (20, 30), increment(1));
     let lie = run.done(2, (40, 50), op);
-    run.passes();
+    assert_eq!(run.broken(), (None, None));
     falsify(&mut run, lie);
     run
 }

@@ -112,7 +112,8 @@ impl<'a> Near<'a> {
     }
 
     fn queue_write(&mut self) -> Op {
-        let (queue, other) = (self.queue(), Some(self.queue()).filter(|_| self.draw.flag()));
+        let queue = self.queue();
+        let other = self.draw.flag().then(|| self.queue());
         let max_attempts = (other.is_some() || self.draw.flag()).then_some(3);
         let retries = Retries { delay_ms: None, max_attempts, dead: other.clone() };
         let (number, fence) = (1, 1);
