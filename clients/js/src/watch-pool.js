@@ -5,7 +5,7 @@
 // used: a flood of events must not delay the renewal of a lease.
 
 import { encode } from "./encode.js";
-import { errorFrom, hasCode } from "./errors.js";
+import { errorFrom } from "./errors.js";
 import { Route } from "./route.js";
 import { onAbort, sleep, unlessAborted } from "./waiting.js";
 
