@@ -160,7 +160,8 @@ class Connection {
     try {
       const socket = await unlessAborted(this.#opening, signal);
       if (this.#endReason) throw this.#endReason;
-      id = this.#send(socket, "watch", { ...request, progress_ms: PROGRESS_MS, shared_progress: true });
+      const progress = { progress_ms: PROGRESS_MS, shared_progress: true };
+      id = this.#send(socket, "watch", { ...request, ...progress });
       await new Promise((_, fail) => {
         this.#subscribers.set(id, { receive, fail, reportsBefore: Infinity });
         if (isEager) this.#eager.add(id);
