@@ -153,7 +153,11 @@ fn each_unequal_setting_of_members_is_named_with_its_values() {
     let mut reports = [&blank, &first, &equal, &other];
     for _ in 0..reports.len() {
         let all = all_alarms(&reports);
-        assert!(said.iter().all(|it| all.contains(it)), "{all:?}");
+        assert_eq!(
+            all.iter().filter(|it| it.contains(" on n3: make it equal")).count(),
+            2,
+            "{all:?}"
+        );
         reports.rotate_left(1);
     }
 

@@ -616,7 +616,12 @@ fn every_operation_is_drawn_with_every_option_and_comes_back() {
 
 #[test]
 fn every_result_is_drawn_with_every_field_and_comes_back() {
-    let outcomes = samples(&outcome(), 2_500);
+    let mut outcomes = samples(&outcome(), 2_500);
+    // One operation has a result for each kind of write, so it needs more draws than the others.
+    let settled = (any::<[u64; 3]>(), option(entry())).prop_map(|(numbers, entry)| {
+        (Op::Resolve { session: 1, id: 1 }, Success::Resolved(Box::new(resolved(numbers, entry))))
+    });
+    outcomes.extend(samples(&settled, 500));
     for (op, success) in &outcomes {
         let mut out = BytesMut::new();
         encode_answer(&mut out, 7, &Ok(success.clone()));
@@ -635,7 +640,14 @@ fn every_result_is_drawn_with_every_field_and_comes_back() {
         variants!(Mode: Off Accept Require),
     ];
     // Serde writes and reads a status, and failures have their own generator.
-    let constants = ["Status.", "Err.Failure."];
+    // A list of leases has each one's time and never its keys. For the last, see `resolved`.
+    let constants = [
+        "Status.",
+        "Err.Failure.",
+        "Leases.Lease.keys",
+        "Leases.Lease.left_ms",
+        "Ok.DeleteRange.previous never",
+    ];
     Coverage::of(outcomes.iter().map(|it| &it.1)).assert_complete(&enums, &constants);
 }
 

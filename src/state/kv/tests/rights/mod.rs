@@ -48,9 +48,9 @@ fn compare(
 
 #[test]
 fn every_operation_needs_its_role_and_all_of_its_keys() {
-    let roles = [&Role::ALL[..], &[Role::Writer; 3]].concat();
+    let roles = [&Role::ALL[..], &[Role::Writer; 3], &[Role::Admin; 3]].concat();
     let mut verdicts = BTreeSet::new();
-    cases(600, |draw| {
+    cases(900, |draw| {
         let holder = holder(draw, &roles);
         let rights = Rights::Grant(holder.grant());
         verdicts.extend(compare(draw, &Caller::Token(holder.clone()), &rights, &holder.scopes));
