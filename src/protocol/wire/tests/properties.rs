@@ -326,7 +326,8 @@ fn resolved([revision, index, count]: [u64; 3], entry: Option<KeyValue>) -> Reso
         12 => queue_written([revision, index, count / 14], entry),
         _ => {
             let range = Success::Range { revision, index, entries: all, count, more: flag };
-            let results = vec![Success::Get { revision, index, entry }, range];
+            let mut results = vec![Success::Get { revision, index, entry }, range];
+            results.truncate(usize::try_from(index % 3).unwrap());
             Success::Transaction { revision, index, succeeded: flag, results }
         }
     };
