@@ -24,6 +24,7 @@ fn play(script: &str) -> Finished {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_script_breaks_the_cluster_and_nothing_is_lost() {
     // With a byte order mark and CRLF line ends, as a Windows editor saves it.
     let script = "\u{feff}# The leader goes\r\nwait 500ms\r\nkill leader\r\nreplay\r\nstart\r\n\
@@ -74,6 +75,7 @@ fn an_unknown_command_is_reported_before_anything_starts() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn nodes_come_and_go_and_lose_their_disks() {
     let mut playground = Playground::start(quorate(), &[]);
     for (line, answer) in [
@@ -95,6 +97,7 @@ fn nodes_come_and_go_and_lose_their_disks() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_node_whose_disk_fails_ends_itself_and_comes_back() {
     let mut playground = Playground::start(quorate(), &[]);
     playground.say("disk n2 fails");

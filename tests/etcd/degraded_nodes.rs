@@ -90,7 +90,7 @@ async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds
 }
 
 #[tokio::test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_whose_disk_hangs_refuses_calls_and_ends_watches_until_the_disk_is_back() {
     let cluster = faulty_cluster();
     let (hung, others) = follower_and_others(&cluster).await;

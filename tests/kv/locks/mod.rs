@@ -361,6 +361,7 @@ fn take_and_die(endpoints: Vec<String>) -> Bytes {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn unacknowledged_queue_items_return_and_each_counts_once() {
     const COUNT: i64 = 30;
     let mut cluster = cluster(3);

@@ -38,6 +38,7 @@ async fn outdate_follower(three: &Three, writer: &Client) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_nearest_node_answers_unless_it_lacks_a_revision_that_the_client_needs() {
     let (three, writer) = filled().await;
     let min_revision = outdate_follower(&three, &writer).await;
