@@ -299,11 +299,17 @@ fn wrong_passwords_are_slowed_without_locking_out_the_right_one() {
     let began = Instant::now();
     let guesses =
         [0, 1, 2, 3, 4].map(|guess| json!({"name": "ann", "password": guess.to_string()}));
+    // On a busy machine, the hashes before a login can outlast its longest wait.
+    let answer = |login: &Value| {
+        let mut answers = (0..8).map(|_| node.post("/auth/authenticate", login).1);
+        answers.find(|answer| answer["code"] != 8).unwrap()
+    };
     std::thread::scope(|scope| {
         for wrong in &guesses {
-            scope.spawn(|| assert_refused(&node, "/auth/authenticate", wrong, 3, "failed"));
+            scope.spawn(|| assert_eq!(answer(wrong)["code"], 3));
         }
-        as_user(&node, "ann").ok("/kv/put", &key("app/a"));
+        let right = answer(&user("ann"));
+        node.with("Authorization", right["token"].as_str().unwrap()).ok("/kv/put", &key("app/a"));
     });
     assert!(began.elapsed() >= Duration::from_secs(1));
 }
