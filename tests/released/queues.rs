@@ -85,12 +85,12 @@ impl Stored {
     fn assert_rights(&self, cluster: &Cluster) {
         let save = format!("backup save {}/new.backup", path(cluster.dir.path()));
         let allows = |token| {
-            ["status", "get app/visits", &save]
+            ["status", "get app/visits", &save, "put app/new 1"]
                 .map(|it| self.run(cluster, token, it).code == Some(0))
         };
-        assert_eq!(allows("app"), [true, true, false]);
-        assert_eq!(allows("monitor"), [true, false, false]);
-        assert_eq!(allows("backup"), [true, false, true]);
+        assert_eq!(allows("app"), [true, true, false, true]);
+        assert_eq!(allows("monitor"), [true, false, false, false]);
+        assert_eq!(allows("backup"), [true, true, true, false]);
         assert_ne!(cluster.quorate(&["get", "app/visits"]).code, Some(0), "it needs no token");
     }
 
